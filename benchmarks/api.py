@@ -44,10 +44,10 @@ PATH = "/api/v1/events"
 def serve(url: str) -> None:
     """The child: a server and nothing else, until its stdin ends."""
     from redrive.api import Api
-    from redrive.console.server import Server
+    from redrive.console.server import AsgiServer
 
     with Redrive(url) as app:
-        server = Server(Api(app), "127.0.0.1", 0, only=True)
+        server = AsgiServer(Api(app), "127.0.0.1", 0, only=True)
         print(server.address.rpartition(":")[2], app.tokens.create("bench", Role.OPERATOR)[0], flush=True)
         sys.stdin.read()
         server.close()

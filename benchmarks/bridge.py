@@ -56,7 +56,7 @@ def drain(count: int, kind: str | None = None, url: str = "") -> float:
         started = time.perf_counter()
         app.run(until_idle=True)
         elapsed = time.perf_counter() - started
-        assert not app.operations.dead().items
+        assert not app.operations.dead_letters().items
         assert not kind or asyncio.run(_ready(app.queues["bench"])) == count
     return count / elapsed
 

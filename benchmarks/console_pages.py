@@ -17,7 +17,7 @@ def pages(app: Redrive, destination: str) -> dict[str, str]:
         *("/pauses", "/help", "/errors", "/deliveries?state=dead&error=KeyError"),
         "/deliveries?state=dead&location=shop/billing.py",
     ]
-    dead = app.operations.dead(limit=1).items[0].delivery
+    dead = app.operations.dead_letters(limit=1).items[0].delivery
     done = app.operations.search(DeliveryFilter(dispositions=[Disposition.DELIVERED]), limit=1).items[0].id
     return {path: path for path in paths} | {
         "deliveries to a destination": f"/deliveries?destination={destination}",

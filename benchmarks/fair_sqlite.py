@@ -27,9 +27,9 @@ from common import (
 from fair_loads import loads, told
 
 from redrive import Redrive
-from redrive.domain.ports import Claimed, Wants
+from redrive.domain.ports import ClaimResult, LaneDemand
 from redrive.ledger.sqlite import reserve as reserving
-from redrive.ledger.sqlite.fair import Turns
+from redrive.ledger.sqlite.fair import SqliteRotation
 from redrive.ledger.sqlite.statements import numbered, sql
 from redrive.ledger.sqlite.tx import RawTx
 from redrive.worker.settings import WorkerSettings
@@ -40,8 +40,16 @@ CLAIMS = "SELECT count(*) FROM (SELECT DISTINCT started_at, worker FROM attempt)
 
 
 def first_in_first_out(
-    tx: RawTx, now: int, worker: int, routes: Sequence[int], wants: Wants, lease_us: int, turns: Turns, *, solo: bool
-) -> Claimed:
+    tx: RawTx,
+    now: int,
+    worker: int,
+    routes: Sequence[int],
+    wants: LaneDemand,
+    lease_us: int,
+    turns: SqliteRotation,
+    *,
+    solo: bool,
+) -> ClaimResult:
     """In the place of ``redrive.ledger.sqlite.reserve.reserve``."""
     want = 0 if solo else sum(wants)
     found: list[tuple[list[Any], bytes]] = []
@@ -60,7 +68,7 @@ def first_in_first_out(
         seqs = json.dumps([row[0] for row, _ in found])
         if tx.run(sql("reserve_update"), (seqs, now, worker, now + lease_us)) != len(found):
             raise SystemExit("fifo_sqlite.sql selected what cannot be reserved")
-    return Claimed(
+    return ClaimResult(
         [reserving._lease(row, payload, now, now + lease_us) for row, payload in found],
         [now - row[-1] for row, _ in found],
     )
@@ -88,7 +96,7 @@ def drain(arguments: argparse.Namespace) -> Figures:
     asked = 0
     reserve = first_in_first_out if arguments.role == "fifo" else reserving.reserve
 
-    def counted(*given: Any, **options: Any) -> Claimed:
+    def counted(*given: Any, **options: Any) -> ClaimResult:
         nonlocal asked
         asked += 1
         return reserve(*given, **options)

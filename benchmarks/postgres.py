@@ -27,7 +27,7 @@ from peers.child import BATCH, PATH, Pickup, body, heard, tell
 
 from redrive import Redrive
 from redrive.app import JobSpec
-from redrive.domain.delivery import Closed, Closing, Lease
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease
 from redrive.domain.outcome import Outcome
 from redrive.domain.ports import LeaseGuard
 from redrive.runtime.runner import loop_factory
@@ -206,7 +206,7 @@ async def _pickup(app: Redrive, count: int) -> None:
     # The call returns once the outcome is committed.
     close_attempts = app.ledger.close_attempts
 
-    async def clocked(worker: int, closings: Sequence[Closing]) -> list[Closed]:
+    async def clocked(worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
         result = await close_attempts(worker, closings)
         now = now_ns()
         closed.extend((now - at) / 1e6 for at in ended)

@@ -26,7 +26,7 @@ from postgres_server import benchmark_server
 
 from redrive import Redrive, Retry, WorkerSettings
 from redrive.domain.gates import Rate
-from redrive.ledger.queries.filters import DeadFilter
+from redrive.ledger.queries.filters import DeadLetterFilter
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 
@@ -114,15 +114,15 @@ def main() -> int:
 
             letters = app.operations
             found = [
-                timed("50 of them, the newest", lambda: letters.dead(DeadFilter())),
-                timed("50 of one handler's", lambda: letters.dead(DeadFilter(handler="bill"))),
-                timed("counted by destination and reason", lambda: letters.dead_counts(DeadFilter())),
+                timed("50 of them, the newest", lambda: letters.dead_letters(DeadLetterFilter())),
+                timed("50 of one handler's", lambda: letters.dead_letters(DeadLetterFilter(handler="bill"))),
+                timed("counted by destination and reason", lambda: letters.dead_letter_counts(DeadLetterFilter())),
             ]
             started = time.monotonic()
-            plan = app.plans.create(Selection(DeadFilter(handler="bill")), reason="benchmark", pacing=pacing)
+            plan = app.plans.create(Selection(DeadLetterFilter(handler="bill")), reason="benchmark", pacing=pacing)
             planned = time.monotonic() - started
             opened, begun = release(app, plan.id)
-            again = app.plans.create(Selection(DeadFilter(handler="busy")), reason="benchmark", pacing=pacing)
+            again = app.plans.create(Selection(DeadLetterFilter(handler="busy")), reason="benchmark", pacing=pacing)
             halted = halt(app, again.id, args.under_way)
     assert len(opened) == len(begun) == plan.selected == args.planned
     mean, attempted = (args.planned / ((times[-1] - times[0]) / 1e6) for times in (opened, begun))

@@ -21,9 +21,9 @@ import growth_fill
 from postgres_server import benchmark_server
 
 from redrive import JobSpec, Policy, Redrive
-from redrive.domain.delivery import Closing
+from redrive.domain.delivery import AttemptCompletion
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.domain.units import DAY, HOUR, MINUTE
 from redrive.ledger.queries.filters import DeliveryFilter
 
@@ -37,8 +37,10 @@ async def fail_once(app: Redrive) -> None:
     """Record one failed attempt for every delivery."""
     routes = [("bill", 1)]
     worker = await app.ledger.register_worker("benchmark", routes)
-    while leases := (await app.ledger.claim(worker, routes, Wants(1000), MINUTE)).leases:
-        closings = [Closing(one.seq, one.fence, 0, 1, one.started_at, 0, FAILURE, 0.99, 1000) for one in leases]
+    while leases := (await app.ledger.claim(worker, routes, LaneDemand(1000), MINUTE)).leases:
+        closings = [
+            AttemptCompletion(one.seq, one.fence, 0, 1, one.started_at, 0, FAILURE, 0.99, 1000) for one in leases
+        ]
         await app.ledger.close_attempts(worker, closings)
 
 

@@ -18,7 +18,7 @@ from typing import TypeVar
 from urllib.parse import urlencode, urljoin
 
 import redrive
-from redrive.testing import Inbox
+from redrive.testing import SandboxReceiver
 
 T = TypeVar("T")
 REDRIVE = Path(sys.prefix, "bin", "redrive")
@@ -64,13 +64,13 @@ def run_job() -> None:
     assert seen == [{"n": 1}], seen
 
 
-def send_rejected_webhook(inbox: Inbox) -> None:
+def send_rejected_webhook(inbox: SandboxReceiver) -> None:
     Path("redrive.toml").write_text(
         f'allowed_private = ["127.0.0.0/8"]\nallowed_ports = [{inbox.port}]\nallow_http = true\n'
     )
     cli("destination", "add", "shop", inbox.url, "--allow-http", "--generate-secret", "shop.secret")
     inbox.secret = Path("shop.secret").read_text().strip()
-    inbox.answer(422)
+    inbox.queue_response(422)
     cli("publish", "order.paid", '{"order": "A-1"}', "--event-id", "A-1")
     cli("up", "--until-idle", "--console", "off")
     (request,) = inbox.requests
@@ -79,7 +79,7 @@ def send_rejected_webhook(inbox: Inbox) -> None:
     assert request.delivery_id in cli("dead", "list", "-o", "json")
 
 
-def replay_from_console(inbox: Inbox) -> None:
+def replay_from_console(inbox: SandboxReceiver) -> None:
     browser = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor())
     (first,) = inbox.requests
     with worker_with_console() as link:
@@ -103,7 +103,7 @@ def replay_from_console(inbox: Inbox) -> None:
 
 def main() -> None:
     assert Path(redrive.__file__).is_relative_to(sys.prefix), f"redrive was imported from {redrive.__file__}"
-    with tempfile.TemporaryDirectory() as folder, chdir(folder), closing(Inbox()) as inbox:
+    with tempfile.TemporaryDirectory() as folder, chdir(folder), closing(SandboxReceiver()) as inbox:
         assert "publish" in cli("--help")
         assert "--event-id" in cli("publish", "--help")
         cli("destination", "add", code=2)

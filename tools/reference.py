@@ -35,7 +35,7 @@ from redrive.domain.gates import Rate
 from redrive.domain.options import Option, options_of
 from redrive.domain.outcome import Category
 from redrive.domain.policy import Policy
-from redrive.domain.recovery_rules import Ceiling, RecoveryRules
+from redrive.domain.recovery_rules import RecoveryRules, ReplayLimit
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.scheduling import definition as schedule_definition
 
@@ -57,14 +57,15 @@ INTERNAL = {
     "AddressPolicy": "check_target judge",
     "Api": "answer",
     "Hooks": "registered",
-    "Audit": "lately refuse",
+    "Audit": "recent_activity refuse",
     "BreakerRules": "open_for window_start",
-    "Cleaning": "close serve_schedules target",
+    "CleanupPolicies": "close serve_schedules target",
     "DestinationSettings": "filters from_json proxy_address table target tls to_json",
-    "Destinations": "disable_by_itself disable_gone reconcile tried",
+    "Destinations": "disable_automatically disable_gone reconcile record_probe",
     "Limits": "apply",
-    "Operations": "begins cursor flagged has_result look_alike",
-    "Redrive": "accept confirms correction hurry is_sandboxed job_handlers known_schedules on_record place random tell",
+    "Operations": "cursor decode_cursor exceeded_limits find_similar_key has_result",
+    "Redrive": "accept confirms correction hurry is_sandboxed job_handlers known_schedules place"
+    " attributed_to publish_system_event random",
     "Releases": "run step",
     "Schedules": "rules timing",
     "WorkerSettings": "for_threads runs",
@@ -351,7 +352,7 @@ def literal(value: Any, *, duration: bool = False) -> str:
         return f"Policy({', '.join(arguments)})"
     if isinstance(value, enum.Enum):
         return f"{type(value).__name__}.{value.name}"
-    if isinstance(value, Ceiling):
+    if isinstance(value, ReplayLimit):
         return f"Ceiling({literal(value.deliveries)}, {literal(value.rate)})"
     if isinstance(value, Rate):
         return f'Rate.parse("{value}")'

@@ -12,7 +12,7 @@ from redrive.domain.delivery import Disposition
 from redrive.ledger.queries.search import DeliveryFilter
 from redrive.ledger.records import AttemptView, DeliveryView
 from redrive.testing.checker import check
-from redrive.testing.receiver import Seen, read_log
+from redrive.testing.receiver import RecordedRequest, read_log
 
 LEDGER = "redrive.db"
 PRODUCER = "producer.jsonl"
@@ -46,7 +46,7 @@ class Kill:
     """Number of in-flight requests that the receiver processed."""
 
     @classmethod
-    def read(cls, app: Redrive, pid: int, requests: int, seen: Sequence[Seen]) -> Kill:
+    def read(cls, app: Redrive, pid: int, requests: int, seen: Sequence[RecordedRequest]) -> Kill:
         leased = everything(app, DeliveryFilter(dispositions=[Disposition.LEASED]))
         open_attempts = {(view.id, f"{view.generation}.{view.attempt}") for view in leased}
         reached = [request for request in seen if (request["delivery"], request["attempt"]) in open_attempts]
@@ -71,14 +71,14 @@ class Evidence:
     rows: dict[str, Row]
     attempts: dict[str, Sequence[AttemptView]]
     destination: dict[str, str]
-    requests: dict[str, list[Seen]]
+    requests: dict[str, list[RecordedRequest]]
 
     @classmethod
-    def read(cls, app: Redrive, names: dict[str, str], seen: Sequence[Seen]) -> Evidence:
+    def read(cls, app: Redrive, names: dict[str, str], seen: Sequence[RecordedRequest]) -> Evidence:
         rows = {name: Row() for name in names.values()}
         attempts = {}
         destination = {}
-        requests: dict[str, list[Seen]] = defaultdict(list)
+        requests: dict[str, list[RecordedRequest]] = defaultdict(list)
         for request in seen:
             requests[request["delivery"]].append(request)
             rows[request["path"][1:]].requests += 1

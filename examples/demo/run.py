@@ -25,7 +25,7 @@ from scenario import worker_environment as environment
 from redrive import Conflict, Redrive
 from redrive.domain.identity import event_id, to_text
 from redrive.testing.evidence import ProducerLog
-from redrive.testing.receiver import Receiver, Seen
+from redrive.testing.receiver import Receiver, RecordedRequest
 from redrive.webhooks.signing import generate_secret
 
 LIMIT_S = 55.0
@@ -123,7 +123,7 @@ def wait_for_moment(worker: subprocess.Popen[bytes], receiver: Receiver) -> int:
     raise SystemExit("demo: the worker exited or timed out before a retry was in flight")
 
 
-def retrying(seen: list[Seen]) -> bool:
+def retrying(seen: list[RecordedRequest]) -> bool:
     since = time.time_ns() // 1000 - int(SLOW_S / 2 * 1e6)
     recent = [request for request in seen[-100:] if request["at_us"] > since and request["path"] == "/flaky"]
     return any(request["n"] > 1 and request["answer"] == 200 for request in recent)

@@ -179,7 +179,7 @@ def dead_letters(app: Redrive, names: dict[str, str]) -> None:
         "payload_invalid": "violates its schema; never sent",
         "http_4xx": "rejected; retrying cannot help",
     }
-    for count in app.operations.dead_counts():
+    for count in app.operations.dead_letter_counts():
         why = meaning.get(count.category) or meaning.get(count.cause, "")
         made.add_row(names[count.destination], count.cause, count.category, f"{count.count}", f"[dim]{why}")
     put(made)

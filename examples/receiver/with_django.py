@@ -63,7 +63,7 @@ def receive(request: HttpRequest) -> HttpResponse:
     except SignatureInvalid as refused:
         return HttpResponse(str(refused), status=401)
     with transaction.atomic():
-        first = inbox.first(connection, message.id)
+        first = inbox.record_if_new(connection, message.id)
         if first:
             paid = message.json()
             Payment.objects.create(order=paid["order"], cents=paid["total_cents"])

@@ -55,7 +55,7 @@ async def receive(request: Request) -> Response:
     except SignatureInvalid as refused:
         raise HTTPException(401, str(refused)) from refused
     async with AsyncSession(engine) as session, session.begin():
-        first = await inbox.first_async(session, message.id)
+        first = await inbox.record_if_new_async(session, message.id)
         if first:
             paid = message.json()
             session.add(Payment(order=paid["order"], cents=paid["total_cents"]))

@@ -34,7 +34,7 @@ def receive() -> Response:
     except SignatureInvalid as refused:
         return Response(str(refused), 401)
     with engine.begin() as connection:
-        first = inbox.first(connection, message.id)
+        first = inbox.record_if_new(connection, message.id)
         if first:
             paid = message.json()
             connection.execute(insert(payment).values(order=paid["order"], cents=paid["total_cents"]))

@@ -41,8 +41,8 @@ def work_until(app: Redrive, end: datetime) -> None:
     """Run every attempt that is due before ``end``."""
     end_us = round(end.timestamp() * 1e6)
     while (due := asyncio.run(app.work(burst=True)).next_due_at) is not None and due < end_us:
-        clock.reach(due)
-    clock.reach(end_us)
+        clock.advance_to(due)
+    clock.advance_to(end_us)
 
 
 def publish_week(app: Redrive) -> None:

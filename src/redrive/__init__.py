@@ -49,12 +49,12 @@ if TYPE_CHECKING:
     from redrive.ledger.tables.retention import RetentionRules
     from redrive.producer.job_spec import JobSpec
     from redrive.producer.results import Job, Publication
-    from redrive.runtime.backlog import Rest
+    from redrive.runtime.backlog import BurstResult
     from redrive.tasks.job import TaskJob
     from redrive.tasks.task import Task
     from redrive.webhooks.destinations import Destination
     from redrive.webhooks.guard import AddressPolicy
-    from redrive.webhooks.handler import Sent
+    from redrive.webhooks.handler import UnconfirmedDelivery
     from redrive.webhooks.publish import Event
     from redrive.webhooks.sender.request import Timeouts
     from redrive.webhooks.settings import DestinationSettings, SigningSecret
@@ -70,7 +70,7 @@ _HOMES = {
     "redrive.domain.identity": "UNIQUE",
     "redrive.domain.policy": "Jitter OnUnknown Policy",
     "redrive.domain.signals": "NoOp Permanent Retry Signal Snooze Unknown",
-    "redrive.runtime.backlog": "Rest",
+    "redrive.runtime.backlog": "BurstResult",
     "redrive.producer.job_spec": "JobSpec",
     "redrive.errors": "ConfigError Conflict EnvironmentMismatch Forbidden ForbiddenAddress InvalidInput LedgerBusy"
     " LedgerCorrupt LedgerError LedgerFull LedgerReadOnly LedgerUnavailable LedgerVersion MaybeDone NotALedger NotFound"
@@ -82,7 +82,7 @@ _HOMES = {
     "redrive.tasks.task": "Task",
     "redrive.webhooks.destinations": "Destination",
     "redrive.webhooks.guard": "AddressPolicy",
-    "redrive.webhooks.handler": "Sent",
+    "redrive.webhooks.handler": "UnconfirmedDelivery",
     "redrive.webhooks.publish": "Event",
     "redrive.webhooks.sender.request": "Timeouts",
     "redrive.webhooks.settings": "DestinationSettings SigningSecret",
@@ -95,6 +95,7 @@ __all__ = [
     "UNIQUE",
     "AddressPolicy",
     "BreakerRules",
+    "BurstResult",
     "ConfigError",
     "Conflict",
     "Context",
@@ -130,13 +131,11 @@ __all__ = [
     "Publication",
     "Redrive",
     "RedriveError",
-    "Rest",
     "ResultError",
     "ResultTimeout",
     "ResultUnavailable",
     "RetentionRules",
     "Retry",
-    "Sent",
     "Signal",
     "SigningSecret",
     "Snooze",
@@ -145,6 +144,7 @@ __all__ = [
     "Timeouts",
     "TooMuchWaiting",
     "Unauthenticated",
+    "UnconfirmedDelivery",
     "Unknown",
     "UnknownHandler",
     "WorkerSettings",

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from redrive.config.limits import configured
 from redrive.domain.identity import is_id
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.ledger.base import Accept, Publish
+from redrive.ledger.base import EnqueueRequest, PublishRequest
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB
@@ -37,13 +37,13 @@ if TYPE_CHECKING:
     from redrive.operations.limits import Limits
     from redrive.operations.operator_api import Operations
     from redrive.recovery.bulk import Bulk
-    from redrive.recovery.dead_letters import Letters
+    from redrive.recovery.dead_letters import DeadLetters
     from redrive.recovery.plans import Plans
     from redrive.recovery.releases import Releases
-    from redrive.runtime.backlog import Rest
-    from redrive.runtime.sweep_handlers import Cleaning
+    from redrive.runtime.backlog import BurstResult
+    from redrive.runtime.sweep_handlers import CleanupPolicies
     from redrive.scheduling.schedules import Schedules
-    from redrive.webhooks.catalog import Catalog
+    from redrive.webhooks.catalog import DestinationCache
     from redrive.webhooks.destinations import Destinations
     from redrive.webhooks.guard import AddressPolicy
     from redrive.webhooks.publish import Event
@@ -122,10 +122,10 @@ class Redrive(TaskRegistry, QueueRegistry):
         self.recovery = RecoveryRules.parse(recovery or {})
         self._guard = address_policy
         self.check_schemas = check_schemas
-        self._schemas: Catalog | None = None
-        self._cleaning: Cleaning | None = None
+        self._schemas: DestinationCache | None = None
+        self._cleaning: CleanupPolicies | None = None
         if cleanup:
-            self.cleaning.add(cleanup)
+            self.cleanup_policies.add(cleanup)
         if queues:
             self.add_queues(queues)
 
@@ -140,7 +140,7 @@ class Redrive(TaskRegistry, QueueRegistry):
             self._cleaning.close()
         super().close()
 
-    def _job_order(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> Accept:
+    def _job_order(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
         order = super()._job_order(specs, allow_unknown, connection)
         # A job's failures count against its destination, so a tenant's job must not name another tenant's webhook.
         webhooks = {(job.destination, job.tenant) for job in order.items if job.destination.startswith("dst_")}
@@ -149,12 +149,12 @@ class Redrive(TaskRegistry, QueueRegistry):
                 self.rejections.count_error(partial(self.destinations.get, destination, tenant=tenant))
         return order
 
-    def _event_order(self, events: Iterable[Event], connection: Any) -> Publish:
+    def _event_order(self, events: Iterable[Event], connection: Any) -> PublishRequest:
         order = super()._event_order(events, connection)
         if self.check_schemas:
-            from redrive.webhooks.catalog import Catalog
+            from redrive.webhooks.catalog import DestinationCache
 
-            catalog = self._schemas = self._schemas or Catalog(self.ledger, self.address_policy)
+            catalog = self._schemas = self._schemas or DestinationCache(self.ledger, self.address_policy)
             self.rejections.count_error(lambda: catalog.schemas().refuse_invalid(order.events))
         return order
 
@@ -216,7 +216,7 @@ class Redrive(TaskRegistry, QueueRegistry):
 
         return History(self.ledger)
 
-    def examine(self) -> Diagnosis:
+    def diagnose(self) -> Diagnosis:
         """Search the ledger for endless retry loops, as ``redrive doctor`` does."""
         from redrive.doctor.ledger import examine_ledger
 
@@ -272,34 +272,34 @@ class Redrive(TaskRegistry, QueueRegistry):
         """API to list, trigger and pause schedules, and to view their history."""
         from redrive.scheduling.schedules import Schedules
 
-        return Schedules(self.ledger, self.known_schedules, lambda policy: self.sweeps.problem(policy))
+        return Schedules(self.ledger, self.known_schedules, lambda policy: self.sweeps.describe_problem(policy))
 
     @property
-    def letters(self) -> Letters:
+    def dead_letters(self) -> DeadLetters:
         """API to discard dead letters or resend them with a corrected payload."""
-        from redrive.recovery.dead_letters import Letters
+        from redrive.recovery.dead_letters import DeadLetters
 
-        return Letters(self.ledger, self.correction, self.recovery)
+        return DeadLetters(self.ledger, self.correction, self.recovery)
 
     @property
-    def cleaning(self) -> Cleaning:
+    def cleanup_policies(self) -> CleanupPolicies:
         """The application's cleanup policies."""
         if self._cleaning is None:
-            from redrive.runtime.sweep_handlers import Cleaning
+            from redrive.runtime.sweep_handlers import CleanupPolicies
 
-            self._cleaning = Cleaning(self)
+            self._cleaning = CleanupPolicies(self)
         return self._cleaning
 
     @property
     def sweeps(self) -> Sweeps:
         """API to install cleanup policies, and to plan, run and report on their sweeps."""
-        return self.cleaning.sweeps
+        return self.cleanup_policies.sweeps
 
     # Running workers.
 
     def run(
         self, *, until_idle: bool = False, burst: bool = False, linger: float | timedelta | str = 0.0
-    ) -> Rest | None:
+    ) -> BurstResult | None:
         """Run a worker in this process, by default until SIGTERM or SIGINT.
 
         Args:
@@ -310,7 +310,7 @@ class Redrive(TaskRegistry, QueueRegistry):
                 ``30s``.
 
         Returns:
-            With ``burst``, a :class:`Rest` that tells when the next delivery is due. Otherwise None.
+            With ``burst``, a :class:`BurstResult` that tells when the next delivery is due. Otherwise None.
         """
         from redrive.runtime.runner import run
 
@@ -323,7 +323,7 @@ class Redrive(TaskRegistry, QueueRegistry):
         burst: bool = False,
         linger: float | timedelta | str = 0.0,
         stop: asyncio.Event | None = None,
-    ) -> Rest | None:
+    ) -> BurstResult | None:
         """Run a worker in the current event loop, without installing signal handlers.
 
         Args:
@@ -334,7 +334,7 @@ class Redrive(TaskRegistry, QueueRegistry):
             stop: Set this event to shut down gracefully.
 
         Returns:
-            With ``burst``, a :class:`Rest` that tells when the next delivery is due. Otherwise None.
+            With ``burst``, a :class:`BurstResult` that tells when the next delivery is due. Otherwise None.
         """
         from redrive.runtime.runner import work
 

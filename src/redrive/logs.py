@@ -16,7 +16,7 @@ from redrive.errors import RedriveError
 from redrive.process.running_job import running_job
 
 
-class Attempt(NamedTuple):
+class AttemptLogContext(NamedTuple):
     """Log context for an attempt. It excludes the payload, because tasks started by a handler may keep it alive."""
 
     delivery_id: bytes
@@ -27,7 +27,7 @@ class Attempt(NamedTuple):
     attempt: int
 
 
-_ATTEMPT: Final[ContextVar[Attempt | None]] = ContextVar("redrive_attempt", default=None)
+_ATTEMPT: Final[ContextVar[AttemptLogContext | None]] = ContextVar("redrive_attempt", default=None)
 _DELIVERY: Final = re.compile(r"\bdlv_[0-9a-z]{26}\b")
 _FRAMES: Final = 10
 
@@ -41,7 +41,9 @@ def begin(lease: Lease) -> None:
     if not _context_enabled:
         return
     _ATTEMPT.set(
-        Attempt(lease.delivery_id, lease.handler, lease.tenant, lease.destination, lease.generation, lease.attempt)
+        AttemptLogContext(
+            lease.delivery_id, lease.handler, lease.tenant, lease.destination, lease.generation, lease.attempt
+        )
     )
 
 

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Iterable
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Final
 
-from redrive.domain.delivery import Decided, Enqueued, Lease
+from redrive.domain.delivery import AcceptResult, EnqueueResult, Lease
 from redrive.domain.identity import replay_id, to_text
 from redrive.domain.outcome import SUCCESS, Flag, Outcome
 from redrive.errors import ConfigError
@@ -84,18 +84,18 @@ class Tracing:
 
         tracer: Any = trace.get_tracer("redrive", __version__, self._provider)
         if hasattr(tracer, "id_generator"):  # only SDK tracers have one
-            tracer.id_generator = _Identities(tracer.id_generator)
+            tracer.id_generator = _IdGenerator(tracer.id_generator)
             self._made = tracer
         return tracer  # type: ignore[no-any-return]
 
-    def accepted(self, made: Iterable[tuple[str, Enqueued]], begun_ns: int) -> None:
+    def accepted(self, made: Iterable[tuple[str, EnqueueResult]], begun_ns: int) -> None:
         """Emit a ``send`` span for each new delivery, named after its event type or handler."""
         from opentelemetry import trace
 
         caller = trace.get_current_span()
         links = [trace.Link(caller.get_span_context())] if caller.get_span_context().is_valid else []
         for name, one in made:
-            if one.decided is Decided.CREATED:
+            if one.decided is AcceptResult.CREATED:
                 attributes = _messaging_attributes("send", one.delivery_id, name)
                 sent = self._begin(one.delivery_id, f"send {name}", attributes, links, begun_ns)
                 caller.add_link(sent.get_span_context())
@@ -134,12 +134,12 @@ class Tracing:
             _record_outcome(span, outcome)
             return outcome
 
-    def call(self, address: str, port: int) -> Call:
+    def call(self, address: str, port: int) -> RequestSpan:
         """Start the span for an outgoing HTTP request."""
         from opentelemetry import trace
 
         attributes: dict[str, Any] = {"http.request.method": "POST", "server.address": address, "server.port": port}
-        return Call(self._tracer.start_span("POST", kind=trace.SpanKind.CLIENT, attributes=attributes))
+        return RequestSpan(self._tracer.start_span("POST", kind=trace.SpanKind.CLIENT, attributes=attributes))
 
     def _begin(
         self, identity: bytes, name: str, attributes: dict[str, Any], links: list[Link], begun_ns: int | None = None
@@ -170,7 +170,7 @@ class Tracing:
         return trace.set_span_in_context(trace.NonRecordingSpan(parent), context.Context())
 
 
-class Call:
+class RequestSpan:
     """The tracing span of one outgoing HTTP request."""
 
     def __init__(self, span: Span) -> None:
@@ -189,7 +189,7 @@ class Call:
         self._span.end()
 
 
-class _Identities:
+class _IdGenerator:
     """Wraps the SDK's ID generator to derive the IDs of root spans from delivery and replay IDs."""
 
     def __init__(self, others: Any) -> None:

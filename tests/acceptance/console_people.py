@@ -12,7 +12,7 @@ from tests.acceptance.console_rig import Night
 from tests.services.needs import required
 
 from redrive.console import Console
-from redrive.console.server import Server
+from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 
 _REFUSED: Final = re.compile(r"with a status of (404|409|422)\b")
@@ -33,7 +33,7 @@ def started() -> Iterator[Browser]:
 @contextmanager
 def served(here: Night) -> Iterator[str]:
     """Serve the console on a free port and yield its URL."""
-    server = Server(Console(here.app), "127.0.0.1", 0, only=True)
+    server = AsgiServer(Console(here.app), "127.0.0.1", 0, only=True)
     try:
         yield server.address
     finally:
@@ -55,7 +55,7 @@ def person(
     said: list[str] = []
     page.on("console", lambda message: said.append(message.text))
     page.on("pageerror", lambda error: said.append(str(error)))
-    page.goto(f"{address}/sign-in/{here.app.tokens.link(name, role)}")
+    page.goto(f"{address}/sign-in/{here.app.tokens.create_sign_in_link(name, role)}")
     page.wait_for_url(f"{address}/")
     yield page
     context.close()

@@ -32,7 +32,7 @@ from tests.acceptance.console_rig import (
 from redrive import Policy
 from redrive.domain.actor import Role
 from redrive.errors import LedgerUnavailable
-from redrive.insight.bounded_queries import Glance
+from redrive.insight.bounded_queries import BoundedQueries
 from redrive.recovery.preview import Selection
 from redrive.webhooks.settings import SigningSecret
 
@@ -87,7 +87,7 @@ class Album:
 def release(here: Night, most: int) -> None:
     """Advance the replay by up to ``most`` steps. Accounting rejects one delivery in 200."""
     for number in range(most):
-        if not (going := here.app.releases.going_out()):
+        if not (going := here.app.releases.list_running()):
             return
         here.app.releases.step(going[0].id)
         here.work({"accounting": INVALID if number % 200 == 120 else OK}, took=40 * SECOND // 1000)
@@ -134,7 +134,7 @@ def look_around(here: Night, album: Album, page: Page, address: str) -> None:
     tried = here.publish(1, "marlow", "viewing.booked")
     here.work({"locks": BUSY})
     retried = next(one for one in tried if here.app.operations.show(one).destination == here.ids["locks"])
-    dead = here.app.operations.dead().items[0].delivery
+    dead = here.app.operations.dead_letters().items[0].delivery
     plan = here.app.plans.create(Selection(), reason="the bank is back", actor="ops@example.com")
     here.app.releases.start(plan.id)
     here.app.releases.step(plan.id)
@@ -160,7 +160,9 @@ def look_around(here: Night, album: Album, page: Page, address: str) -> None:
     refused.fill("#reason", "an operator may not do that")
     Hands(refused, keyboard=False).press("Save settings")
     album.take(refused, "denied")
-    with patch.object(Glance, "deliveries", side_effect=LedgerUnavailable("the ledger did not answer within 5 s")):
+    with patch.object(
+        BoundedQueries, "deliveries", side_effect=LedgerUnavailable("the ledger did not answer within 5 s")
+    ):
         refused.goto(f"{address}/deliveries")
         album.take(refused, "error")
     refused.close()

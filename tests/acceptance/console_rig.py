@@ -56,7 +56,7 @@ class Night:
         allowed = frozenset({443, far.port})
         self.app.address_policy = AddressPolicy((ip_network("127.0.0.0/8"),), allowed, allow_http=True)
         there = self.app.destinations.get(self.ids[name]).settings
-        self.app.destinations.change(self.ids[name], replace(there, url=far.url(f"/{name}"), allow_http=True))
+        self.app.destinations.update(self.ids[name], replace(there, url=far.url(f"/{name}"), allow_http=True))
 
     def publish(self, count: int = 1, tenant: str = "acme", event_type: str = "lease.paid") -> list[str]:
         """Publish events to a tenant's destinations and return the delivery IDs."""
@@ -100,7 +100,7 @@ class Night:
     def release(self, answers: Outcome | Mapping[str, Outcome] = OK) -> None:
         """Run every active replay until it stops, with the given outcomes."""
         for _ in range(500):
-            live = self.app.releases.going_out()
+            live = self.app.releases.list_running()
             if not live:
                 return
             for view in live:

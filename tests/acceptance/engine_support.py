@@ -17,8 +17,8 @@ from typing import Any
 
 from redrive import Policy, Redrive
 from redrive.app import JobSpec
-from redrive.domain.delivery import Closed, Closing
-from redrive.domain.ports import Claimed, Extended
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus
+from redrive.domain.ports import ClaimResult, RenewalResult
 from redrive.ledger.records import AttemptView, DeadLetterView, DeliveryView
 from redrive.ledger.sqlite.ledger import SqliteLedger
 from redrive.webhooks.guard import AddressPolicy
@@ -88,7 +88,7 @@ def attempts(app: Redrive, delivery: str) -> list[AttemptView]:
 
 
 def dead(app: Redrive) -> list[DeadLetterView]:
-    return list(app.operations.dead().items)
+    return list(app.operations.dead_letters().items)
 
 
 def query(app: Redrive, sql: str, *params: Any) -> list[tuple[Any, ...]]:
@@ -169,11 +169,11 @@ class Faulty:
             self.refused[name] = self.refused.get(name, 0) + 1
             raise self.refuse[name]
 
-    async def claim(self, *arguments: Any, **rest: Any) -> Claimed:
+    async def claim(self, *arguments: Any, **rest: Any) -> ClaimResult:
         self._check("claim")
         return await self._ledger.claim(*arguments, **rest)
 
-    async def close_attempts(self, worker: int, closings: list[Closing]) -> list[Closed]:
+    async def close_attempts(self, worker: int, closings: list[AttemptCompletion]) -> list[CompletionStatus]:
         self._check("close_attempts")
         return await self._ledger.close_attempts(worker, closings)
 
@@ -185,7 +185,7 @@ class Faulty:
         self._check("overdue")
         return await self._ledger.overdue()
 
-    def extend_sync(self, *arguments: Any) -> Extended:
+    def extend_sync(self, *arguments: Any) -> RenewalResult:
         self._check("extend_sync")
         return self._ledger.extend_sync(*arguments)
 

@@ -13,8 +13,8 @@ import psycopg
 from tests.acceptance.engine_support import DEADLINE_S
 
 from redrive import Context, Policy, Redrive
-from redrive.domain.ports import Wants
-from redrive.runtime.runner import Rest
+from redrive.domain.ports import LaneDemand
+from redrive.runtime.runner import BurstResult
 from redrive.worker.settings import WorkerSettings
 
 POLICY = Policy(max_attempts=3, base="1ms", cap="5ms")
@@ -53,7 +53,7 @@ def registered(app: Redrive, *routes: Route, name: str | None = None) -> int:
 
 def reserved(app: Redrive, worker: int, routes: Sequence[Route], limit: int, lease_s: float = 60.0) -> int:
     """Have a registered worker take up to ``limit`` deliveries; how many it got."""
-    return len(asyncio.run(app.ledger.claim(worker, routes, Wants(limit), int(lease_s * 1e6))).leases)
+    return len(asyncio.run(app.ledger.claim(worker, routes, LaneDemand(limit), int(lease_s * 1e6))).leases)
 
 
 def made(url: str, *, init: bool = True, **options: Any) -> Redrive:
@@ -72,8 +72,8 @@ def job(app: Redrive, ran: list[Any] | None = None, name: str = "job", **options
             ran.append(payload)
 
 
-def burst(app: Redrive, **options: Any) -> Rest | None:
-    async def main() -> Rest | None:
+def burst(app: Redrive, **options: Any) -> BurstResult | None:
+    async def main() -> BurstResult | None:
         async with asyncio.timeout(DEADLINE_S):
             return await app.work(burst=True, **options)
 

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 import uvloop
 
-from redrive.webhooks.observation import Failure, Fault, Observation, Phase, Response
-from redrive.webhooks.sender import Endpoint, IPAddress, Proxy, Request, Sender, Timeouts, Tls
+from redrive.webhooks.observation import Fault, Observation, Phase, Response, TransportFailure
+from redrive.webhooks.sender import HttpEndpoint, IPAddress, Proxy, Request, Sender, Timeouts, Tls
 
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
 both_loops = pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
@@ -35,11 +35,11 @@ def no_loopback(address: IPAddress) -> str | None:
     return "loopback" if address.is_loopback else None
 
 
-def endpoint(port: int, host: str = "127.0.0.1", **terms: Any) -> Endpoint:
-    return Endpoint(terms.pop("scheme", "http"), host, port, guard=terms.pop("guard", allow), **terms)
+def endpoint(port: int, host: str = "127.0.0.1", **terms: Any) -> HttpEndpoint:
+    return HttpEndpoint(terms.pop("scheme", "http"), host, port, guard=terms.pop("guard", allow), **terms)
 
 
-def request(at: Endpoint, body: bytes = BODY, **more: Any) -> Request:
+def request(at: HttpEndpoint, body: bytes = BODY, **more: Any) -> Request:
     headers = more.pop("headers", [(b"Content-Type", b"application/json"), (b"webhook-id", b"dlv_1")])
     return Request(at, more.pop("target", b"/hook?x=1"), headers, body, **more)
 
@@ -85,7 +85,28 @@ def open_files() -> int:
 
 
 __all__ = [
-    "BODY", "LATE_S", "SHORT", "Endpoint", "Failure", "Fault", "Names", "Phase", "Proxy", "Request",
-    "Response", "Run", "Sender", "Timeouts", "Tls", "allow", "both_loops", "closed_port", "endpoint",
-    "no_loopback", "one", "only_loopback", "open_files", "request",
+    "BODY",
+    "LATE_S",
+    "SHORT",
+    "Fault",
+    "HttpEndpoint",
+    "Names",
+    "Phase",
+    "Proxy",
+    "Request",
+    "Response",
+    "Run",
+    "Sender",
+    "Timeouts",
+    "Tls",
+    "TransportFailure",
+    "allow",
+    "both_loops",
+    "closed_port",
+    "endpoint",
+    "no_loopback",
+    "one",
+    "only_loopback",
+    "open_files",
+    "request",
 ]  # fmt: skip

@@ -311,7 +311,7 @@ def test_who_has_to_approve_is_changed_only_as_it_was_looked_at(desk: Desk) -> N
     assert (late.status_code, late.json()["error"]["code"]) == (412, "changed")
     assert ada.get("/redrives/rules")["approve_over"] == 500
     with pytest.raises(Conflict, match="changed"):  # who was quicker than the look before
-        desk.night.app.plans.approve_over(9, reason="careful", seen=RecoveryRules(approve_over=2))
+        desk.night.app.plans.set_approval_threshold(9, reason="careful", seen=RecoveryRules(approve_over=2))
     assert put("never", second.headers["etag"]).json()["approve_over"] is None
 
 

@@ -20,7 +20,7 @@ from tests.wording import mentions
 from redrive import Policy, Redrive
 from redrive.api import Api
 from redrive.api.application import beside
-from redrive.api.router import Row, routes
+from redrive.api.router import ApiRoute, routes
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
@@ -59,7 +59,7 @@ def desk(tmp_path: Path) -> Iterator[Desk]:
         yield Desk(made, rate="100000/s")
 
 
-def ask(person: Person, row: Row, values: Mapping[str, Any]) -> Any:
+def ask(person: Person, row: ApiRoute, values: Mapping[str, Any]) -> Any:
     """Use a route with these values, and with ones of the table for whatever else it needs."""
     path, given = row.path, {}
     for name in row.fields.shapes:
@@ -81,7 +81,7 @@ LIMITS: Final[Mapping[str, Mapping[str, list[str]]]] = {
 """What somebody's token is for."""
 
 
-def is_open(row: Row, by: str) -> bool:
+def is_open(row: ApiRoute, by: str) -> bool:
     """Whether a route is for those, too, who may see some tenants or event types only."""
     return {"all": True, "tenant": row.of_tenants, "event type": row.of_events}[by]
 

@@ -91,7 +91,7 @@ def test_effects_that_are_committed_with_their_outcome_count_as_successes(tmp_pa
                 raise RuntimeError("down")
             with contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
                 conn.execute("BEGIN IMMEDIATE")
-                context.close_in(conn)
+                context.complete_in(conn)
                 conn.commit()
 
         ids = jobs(app, 8)
@@ -120,7 +120,7 @@ def test_what_committed_its_outcome_and_then_raised_counts_as_a_success(tmp_path
         def job(context: Context, payload: int) -> None:
             with contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
                 conn.execute("BEGIN IMMEDIATE")
-                context.close_in(conn)
+                context.complete_in(conn)
                 conn.commit()
             raise RuntimeError("too late")
 
@@ -215,7 +215,7 @@ def test_a_refused_credential_keeps_the_others_back_until_it_is_mended(
                 await until(lambda: all(seen(app, one).disposition == "delivered" for one in ids))
 
         asyncio.run(main())
-        assert not app.operations.dead().items
+        assert not app.operations.dead_letters().items
         assert_verified(app)
 
 
@@ -229,7 +229,7 @@ def test_switched_off_breakers_never_open(tmp_path: Path) -> None:
 
         jobs(app, 20)
         drain(app)
-        assert len(app.operations.dead(limit=50).items) == 20
+        assert len(app.operations.dead_letters(limit=50).items) == 20
         assert history(app) == []
 
 
@@ -246,7 +246,7 @@ def test_what_says_nothing_of_a_destinations_health_opens_nothing(tmp_path: Path
             for n in range(10):
                 app.publish("order.paid", {}, event_id=n)
             drain(app)
-            assert len(app.operations.dead(limit=50).items) == 10
+            assert len(app.operations.dead_letters(limit=50).items) == 10
             assert "opened" not in whats(app, Gate(GateKind.DESTINATION, one.destination_id))
 
 
@@ -270,7 +270,7 @@ def test_payloads_that_a_handler_refuses_open_no_breaker_for_the_others(tmp_path
         app.enqueue_many([*bad, JobSpec("job", "again", key=1, destination="acme")])
         fine = app.enqueue("job", "fine", key=1, tenant="other", destination="acme")
         drain(app)
-        assert len(app.operations.dead(limit=50).items) == len(bad)
+        assert len(app.operations.dead_letters(limit=50).items) == len(bad)
         assert seen(app, fine.delivery_id).disposition == "delivered"
         assert history(app) == []
 

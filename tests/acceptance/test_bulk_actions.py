@@ -17,10 +17,10 @@ from redrive import Policy
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.pages import bulk
-from redrive.console.server import Server
+from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.errors import Conflict, Forbidden
-from redrive.ledger.queries.criteria import DeadFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.preview import Selection
 
 SLOW = Policy(max_attempts=3, max_age=24 * HOUR, base=HOUR, cap=HOUR)
@@ -39,7 +39,7 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Night]:
 
 @pytest.fixture
 def address(here: Night) -> Iterator[str]:
-    server = Server(Api(here.app), "127.0.0.1", 0, only=True)
+    server = AsgiServer(Api(here.app), "127.0.0.1", 0, only=True)
     yield server.address
     server.close()
 
@@ -98,7 +98,7 @@ def test_ids_come_from_a_file_or_stdin(here: Night) -> None:
     ok("dead", "approve-discard", *dead, *CONFIRM, env={"REDRIVE_TOKEN": here.token("bob", Role.APPROVER)})
     discarded = ok("dead", "discard", "-", *CONFIRM, stdin="\n".join(dead))
     assert "crm: 3" in discarded.out + discarded.err
-    assert here.app.operations.dead().items == []
+    assert here.app.operations.dead_letters().items == []
 
 
 @pytest.mark.usefixtures("cli")
@@ -112,7 +112,7 @@ def test_resend_reads_ids_from_a_file_and_stdin(here: Night) -> None:
 def test_an_approval_covers_one_selection_for_other_users_until_it_expires(here: Night, address: str) -> None:
     here.publish(3)
     here.work(INVALID)
-    selection = Selection(DeadFilter(tenant="acme"))
+    selection = Selection(DeadLetterFilter(tenant="acme"))
     with (
         Client(address, here.token("ann", Role.OPERATOR)) as ann,
         Client(address, here.token("bob", Role.APPROVER)) as bob,
@@ -120,20 +120,20 @@ def test_an_approval_covers_one_selection_for_other_users_until_it_expires(here:
 
         def assert_refused(client: Client) -> None:
             with pytest.raises(Conflict):
-                client.letters.discard(selection, reason="test data")
+                client.dead_letters.discard(selection, reason="test data")
 
         with pytest.raises(Forbidden):
-            ann.letters.approve_discard(selection, reason="agreed")
-        bob.letters.approve_discard(selection, reason="agreed")
+            ann.dead_letters.approve_discard(selection, reason="agreed")
+        bob.dead_letters.approve_discard(selection, reason="agreed")
         assert_refused(bob)
         here.publish()
         here.work(INVALID)
         assert_refused(ann)
-        bob.letters.approve_discard(selection, reason="agreed")
+        bob.dead_letters.approve_discard(selection, reason="agreed")
         here.desk.pass_time(3 * HOUR)
         assert_refused(ann)
-        bob.letters.approve_discard(selection, reason="agreed")
-        assert ann.letters.discard(selection, reason="test data") == 4
+        bob.dead_letters.approve_discard(selection, reason="agreed")
+        assert ann.dead_letters.discard(selection, reason="test data") == 4
 
 
 def test_console_cancels_only_previewed_deliveries_of_its_tenant(here: Night) -> None:
@@ -175,7 +175,7 @@ def test_console_replays_rows_and_discards_the_rest_with_approval(here: Night) -
     here.work(INVALID)
     assert submit(bob, submit(bob, bob.get(preview.url))).status_code == 409, "the approver cannot also discard"
     submit(ann, ann.get(preview.url))
-    assert [letter.delivery for letter in here.app.operations.dead().items] == later
+    assert [letter.delivery for letter in here.app.operations.dead_letters().items] == later
 
 
 def test_all_matching_uses_the_time_that_the_list_filtered_by(here: Night) -> None:
@@ -185,7 +185,7 @@ def test_all_matching_uses_the_time_that_the_list_filtered_by(here: Night) -> No
     here.work(INVALID)
     browser = here.browser()
     submit(browser, browser.get("/bulk?action=discard&state=all&since=1h&apply=matching"))
-    assert [letter.delivery for letter in here.app.operations.dead().items] == old
+    assert [letter.delivery for letter in here.app.operations.dead_letters().items] == old
 
 
 def test_console_previews_and_discards_only_dead_letters_of_its_tenant(here: Night) -> None:
@@ -197,7 +197,7 @@ def test_console_previews_and_discards_only_dead_letters_of_its_tenant(here: Nig
     preview = browser.get("/bulk?action=discard&state=dead&apply=matching")
     assert ("bank" in preview.text, "crm" in preview.text) == (True, False)
     submit(browser, preview)
-    assert [letter.delivery for letter in here.app.operations.dead().items] == others
+    assert [letter.delivery for letter in here.app.operations.dead_letters().items] == others
 
 
 def test_console_corrects_a_payload(here: Night) -> None:

@@ -24,7 +24,7 @@ def test_rows_receipt_and_completion_marker_are_one_transaction(shop: Shop) -> N
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app:
         app.sweeps.run("notes")
         (part,) = shop.rows("redrive_partition")
-        rule, target = app.sweeps.policy("notes"), app.cleaning.target("notes")
+        rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
         rows = target.rows(rule)
         with suppress(ConnectionError), target.writing() as db:
             done = take(db, rows, rule, part.delivery, 1, 10, lambda: 7)
@@ -40,7 +40,7 @@ def test_a_batch_goes_on_where_the_one_before_ended(shop: Shop) -> None:
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app:
         app.sweeps.run("notes")
         (part,) = shop.rows("redrive_partition")
-        rule, target = app.sweeps.policy("notes"), app.cleaning.target("notes")
+        rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
         for last in (notes[1], notes[3], None):
             with target.writing() as db:
                 take(db, target.rows(rule), rule, part.delivery, 1, 2, lambda: 7)

@@ -15,20 +15,20 @@ from tests.acceptance.test_cleanup_moments import shop
 
 from redrive.cleanup.policy import Holds
 from redrive.cleanup.tables import hold_version, share_guard
-from redrive.cleanup.target import Target, in_the_way
+from redrive.cleanup.target import SweptDatabase, in_the_way
 
 __all__ = ["shop"]
 HOLDS = Holds("legal_hold", tenant="tenant_id")
 
 
 @pytest.fixture
-def target(shop: Shop) -> Iterator[Target]:
-    with closing(Target(shop.url, shop.url)) as database:
+def target(shop: Shop) -> Iterator[SweptDatabase]:
+    with closing(SweptDatabase(shop.url, shop.url)) as database:
         yield database
 
 
 @contextmanager
-def batch(target: Target, tenant: str, lock_ms: int = 30_000) -> Iterator[sa.Connection]:
+def batch(target: SweptDatabase, tenant: str, lock_ms: int = 30_000) -> Iterator[sa.Connection]:
     with target.writing(lock_ms=lock_ms, idle_ms=60_000) as db:
         share_guard(db, "notes", tenant)
         yield db
@@ -46,7 +46,7 @@ def place(db: sa.Connection, tenant: str | None) -> None:
     db.execute(sa.text("INSERT INTO legal_hold (tenant_id) VALUES (:tenant)"), {"tenant": tenant})
 
 
-def visible_holds(target: Target, tenant: str = "acme") -> int:
+def visible_holds(target: SweptDatabase, tenant: str = "acme") -> int:
     with batch(target, tenant) as db:
         return int(db.scalar(sa.text("SELECT count(*) FROM legal_hold")))
 
@@ -72,7 +72,7 @@ def test_writers_neither_wait_for_nor_deadlock_with_each_other(shop: Shop) -> No
 @pytest.mark.promise("sweep-gives-way", "sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize("tenant", ["acme", None])
 def test_a_batch_that_waits_for_a_long_transaction_delays_no_writer(
-    shop: Shop, target: Target, tenant: str | None
+    shop: Shop, target: SweptDatabase, tenant: str | None
 ) -> None:
     with ThreadPoolExecutor() as pool, shop.engine.begin() as long_transaction:
         place(long_transaction, tenant)
@@ -85,7 +85,7 @@ def test_a_batch_that_waits_for_a_long_transaction_delays_no_writer(
 
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
-def test_a_writer_waits_for_every_running_batch_and_precedes_later_ones(shop: Shop, target: Target) -> None:
+def test_a_writer_waits_for_every_running_batch_and_precedes_later_ones(shop: Shop, target: SweptDatabase) -> None:
     with ThreadPoolExecutor() as pool, batch(target, "globex"):
         with batch(target, "acme"):
             with batch(target, "acme", lock_ms=200):
@@ -98,7 +98,7 @@ def test_a_writer_waits_for_every_running_batch_and_precedes_later_ones(shop: Sh
         assert later_batch.result(30) == 1
 
 
-def test_a_batch_that_times_out_leaves_no_lock_behind(shop: Shop, target: Target) -> None:
+def test_a_batch_that_times_out_leaves_no_lock_behind(shop: Shop, target: SweptDatabase) -> None:
     with shop.engine.begin() as db:
         db.execute(sa.text("SELECT pg_advisory_xact_lock(hashtextextended('redrive tenant acme', 0))"))
         with pytest.raises(sa.exc.DBAPIError) as error, batch(target, "acme", lock_ms=20):
@@ -108,7 +108,7 @@ def test_a_batch_that_times_out_leaves_no_lock_behind(shop: Shop, target: Target
 
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
-def test_overlapping_writers_and_batches_exclude_each_other_and_all_progress(shop: Shop, target: Target) -> None:
+def test_overlapping_writers_and_batches_exclude_each_other_and_all_progress(shop: Shop, target: SweptDatabase) -> None:
     writes, batches, stop = [0] * 4, [0] * 3, threading.Event()
 
     def write(number: int) -> None:
@@ -140,7 +140,7 @@ def test_overlapping_writers_and_batches_exclude_each_other_and_all_progress(sho
 
 
 @pytest.mark.parametrize("isolation", ["READ COMMITTED", "SERIALIZABLE"])
-def test_hold_changes_are_counted_in_a_bounded_table(shop: Shop, target: Target, isolation: str) -> None:
+def test_hold_changes_are_counted_in_a_bounded_table(shop: Shop, target: SweptDatabase, isolation: str) -> None:
     with shop.engine.execution_options(isolation_level=isolation).begin() as db:
         db.execute(sa.text("SELECT setseed(0)"))
         db.execute(sa.insert(shop.hold), [{"tenant_id": "acme"}])

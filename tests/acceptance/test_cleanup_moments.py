@@ -272,7 +272,7 @@ def test_who_verifies_or_reports_while_a_sweep_goes_on_sees_one_moment(shop: Sho
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app:
         sweep = app.sweeps.run("notes").id
         (part,) = shop.rows("redrive_partition")
-        rule, target = app.sweeps.policy("notes"), app.cleaning.target("notes")
+        rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
         rows = target.rows(rule)
 
         def batch() -> None:
@@ -293,7 +293,7 @@ def test_an_attempt_that_was_overtaken_deletes_nothing(shop: Shop) -> None:
         app.sweeps.run("notes")
         (part,) = shop.rows("redrive_partition")
         rule = app.sweeps.policy("notes")
-        target = app.cleaning.target("notes")
+        target = app.cleanup_policies.target("notes")
         rows = target.rows(rule)
         with target.writing() as db:
             assert take(db, rows, rule, part.delivery, 2, 1, lambda: 0).deleted == 1
@@ -306,7 +306,7 @@ def test_an_attempt_that_was_overtaken_deletes_nothing(shop: Shop) -> None:
 def test_what_makes_a_sweep_wait_is_read_from_the_server(shop: Shop) -> None:
     health = {"replica_lag": "10s", "vacuum": True, "wal_backlog": 1}
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "health": health}}) as app:
-        rule, target = app.sweeps.policy("notes"), app.cleaning.target("notes")
+        rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
         with target.reading() as db:
             assert worry(db, rule) is None
             assert list(hidden_health(db, rule)) == []
@@ -336,7 +336,7 @@ def test_a_batch_reads_no_dead_rows_however_many_there_are(shop: Shop) -> None:
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app, shop.engine.connect() as other:
         app.sweeps.run("notes")
         (part,) = shop.rows("redrive_partition")
-        rule, target = app.sweeps.policy("notes"), app.cleaning.target("notes")
+        rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
         shop.do("ANALYZE note", "ANALYZE legal_hold")
         other.execution_options(isolation_level="REPEATABLE READ").execute(sa.select(shop.note.c.id).limit(1)).all()
         for _ in range(9):  # while somebody still sees what is deleted: none of it can be forgotten
@@ -361,7 +361,7 @@ def test_a_sweep_waits_while_its_table_is_being_vacuumed(shop: Shop) -> None:
                 db.execute(sa.text(command))
 
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "health": {"vacuum": True}}}) as app:
-        rule, target = app.sweeps.policy("notes"), app.cleaning.target("notes")
+        rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
 
         def found() -> str | None:
             with target.reading() as db:
@@ -386,7 +386,7 @@ def test_a_sweep_waits_for_a_standby_that_is_behind(own_postgres: PostgresServer
     ):
         app.init()
         app.sweeps.install()
-        rule, target = app.sweeps.policy("notes"), app.cleaning.target("notes")
+        rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
 
         def found() -> str | None:
             with target.reading() as db:

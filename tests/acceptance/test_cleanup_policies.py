@@ -428,7 +428,7 @@ def test_what_a_partition_waited_between_its_batches_is_no_work(shop: Shop) -> N
     with Redrive(shop.url, cleanup=parse_policies(tomllib.loads(POLICY)["cleanup"])) as app:
         app.sweeps.run("notes")
         (part,) = shop.rows("redrive_partition")
-        rule, target = app.sweeps.policy("notes"), app.cleaning.target("notes")
+        rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
         for began_at in (DAY, 4 * DAY):
             clock = count(began_at, SECOND).__next__
             with target.writing() as db:

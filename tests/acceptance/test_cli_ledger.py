@@ -26,15 +26,15 @@ from redrive.config.settings import Settings
 from redrive.errors import ConfigError
 from redrive.ledger import checks, opening
 from redrive.ledger import migrate as rules
-from redrive.ledger.migrate import Migration
+from redrive.ledger.migrate import SchemaMigration
 from redrive.ledger.postgres import migrate as postgres_migrate
 from redrive.ledger.postgres.connect import PostgresUrl, translate
 from redrive.ledger.postgres.transact import Transactions
 
 PASSWORD = "hunter2"
 ALL = postgres_migrate.migrations()
-ADDING = Migration(ALL[-1].version + 1, "adding", "CREATE TABLE {schema}.added (a integer);\n")
-CONTRACT = Migration(ALL[-1].version + 2, "contract", "-- breaking\nDROP TABLE {schema}.added;\n")
+ADDING = SchemaMigration(ALL[-1].version + 1, "adding", "CREATE TABLE {schema}.added (a integer);\n")
+CONTRACT = SchemaMigration(ALL[-1].version + 2, "contract", "-- breaking\nDROP TABLE {schema}.added;\n")
 
 
 @pytest.fixture(autouse=True)

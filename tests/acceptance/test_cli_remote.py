@@ -18,7 +18,7 @@ from tests.acceptance.cli_rig import Ran, Receiver, ok, receiver, run
 from redrive import AddressPolicy, Redrive
 from redrive.api import Api
 from redrive.cli.main import app as commands
-from redrive.console.server import Server
+from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 
 HERE: Final = ("config", "simulate", "version")
@@ -107,7 +107,7 @@ def far(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Far]:
         rules = {"cleanup": tomllib.loads(POLICY)["cleanup"], "retention": {"delivered": "90d"}}
         app = Redrive(shop.url, address_policy=allowed, **rules)
         app.schedule("report", cron="0 * * * *")(lambda context, payload: None)
-        server = Server(Api(app), "127.0.0.1", 0, only=True)
+        server = AsgiServer(Api(app), "127.0.0.1", 0, only=True)
         monkeypatch.setenv("REDRIVE_LEDGER", server.address)
         # With a line end, as a file of variables from Windows leaves it.
         monkeypatch.setenv("REDRIVE_TOKEN", app.tokens.create("ada", Role.ADMIN)[0] + "\r")
@@ -211,7 +211,7 @@ def recovery(far: Far, dead: list[str]) -> None:
     far("release", "halt", plan, "--reason", "wait")
     far("release", "resume", plan, "--reason", "go", "--rate", "5/s")
     far("release", "set-rate", plan, "4/s", "--reason", "slower")
-    while far.app.releases.going_out():
+    while far.app.releases.list_running():
         far.app.releases.step(plan)
         far.work(burst=True)
     assert "1 delivered" in far("release", "watch", plan).out

@@ -306,7 +306,7 @@ def test_interrupt_is_130(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None
     def interrupted(self: object, *, handlers: bool = False) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(session.Session, "app", interrupted)
+    monkeypatch.setattr(session.CliSession, "app", interrupted)
     ran = run("status")
     assert (ran.code, ran.out, ran.err) == (130, "", "error: interrupted\n")
 
@@ -317,7 +317,7 @@ def test_a_defect_is_one_sentence(folder: Path, monkeypatch: pytest.MonkeyPatch)
     def broken(self: object, *, handlers: bool = False) -> None:
         raise ZeroDivisionError("whsec_whatever was in it")
 
-    monkeypatch.setattr(session.Session, "app", broken)
+    monkeypatch.setattr(session.CliSession, "app", broken)
     ran = run("status")
     assert (ran.code, ran.out) == (1, "")
     assert "unexpected ZeroDivisionError at test_cli_start.py:" in ran.err
@@ -390,14 +390,14 @@ def test_completion_knows_commands_destinations_and_handlers(folder: Path) -> No
 def test_long_work_shows_a_line_now_and_then(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    from redrive.cli.output import Mode, Output, Progress
+    from redrive.cli.output import Output, OutputMode, ProgressReporter
 
-    monkeypatch.setattr(Progress, "EVERY_S", 0.0)
+    monkeypatch.setattr(ProgressReporter, "EVERY_S", 0.0)
     with Output().progress("verifying") as progress:
         progress(1000, 5000)
         progress(2000)
     assert capsys.readouterr() == ("", "verifying: 1,000 of 5,000\nverifying: 2,000\n")
-    for silent in (Output(Mode.JSON), Output(verbosity=-1)):
+    for silent in (Output(OutputMode.JSON), Output(verbosity=-1)):
         with silent.progress("verifying") as progress:
             progress(1, 2)
     assert capsys.readouterr() == ("", "")

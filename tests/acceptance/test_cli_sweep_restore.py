@@ -12,7 +12,7 @@ from tests.acceptance.cli_rig import ok, run
 
 from redrive import Redrive
 from redrive.api import Api
-from redrive.console.server import Server
+from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 
 ARCHIVED = f'{POLICY}archive = "30d"\n'
@@ -46,7 +46,7 @@ def test_plans_and_reports_state_the_erasure_date_and_the_archive_is_exported(sh
 @pytest.mark.parametrize("access", ["database", "api"])
 def test_restore_previews_confirms_and_honours_the_selected_tenant(shop: Shop, access: str) -> None:
     with Redrive(shop.url, cleanup=tomllib.loads(ARCHIVED)["cleanup"]) as app:
-        server = Server(Api(app), "127.0.0.1", 0, only=True)
+        server = AsgiServer(Api(app), "127.0.0.1", 0, only=True)
         try:
             remote = {"REDRIVE_LEDGER": server.address, "REDRIVE_TOKEN": app.tokens.create("ada", Role.ADMIN)[0]}
             env = remote if access == "api" else {}

@@ -13,7 +13,7 @@ from tests.contract.reads_support import BUSY, OK, REFUSED, UNSURE, Desk, opened
 from tests.wording import mentions
 
 from redrive.app import Redrive
-from redrive.cli.explain import Known, explain
+from redrive.cli.explain import ExplanationInput, explain
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.units import HOUR, SECOND
 from redrive.ledger.queries import timeline
@@ -120,7 +120,7 @@ def sentence(desk: Desk, seq: int) -> str:
         lambda tx: (timeline.show(tx, seq), timeline.attempts(tx, seq), timeline.timeline(tx, seq))
     )
     assert view.disposition == "dead"
-    text = explain(Known(view, attempts, entries, {"dst_1": "orders"}, desk.now))
+    text = explain(ExplanationInput(view, attempts, entries, {"dst_1": "orders"}, desk.now))
     assert text.count(" | ") == 1
     assert f"redrive replay {view.id}" in text or f"redrive dead discard {view.id} --resolved applied" in text
     return text

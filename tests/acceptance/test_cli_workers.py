@@ -271,10 +271,10 @@ def test_wrong_settings_are_said_once_before_any_child(folder: Path) -> None:
 @pytest.mark.promise("worker-processes")
 def test_children_get_the_same_settings(folder: Path) -> None:
     from redrive.cli.commands.worker import child_arguments
-    from redrive.cli.session import Session
+    from redrive.cli.session import CliSession
 
     flags = {"slots": "3", "allow_http": False, "allowed_ports": ["443", "8080"], "processes": "4", "ledger": None}
-    session = Session(flags, config="c.toml", profile="p", verbosity=1)
+    session = CliSession(flags, config="c.toml", profile="p", verbosity=1)
     assert child_arguments(session, True) == [
         *command("worker", "--processes", "1", "--slots", "3", "--no-allow-http"),
         *("--allowed-ports", "443", "--allowed-ports", "8080", "--config", "c.toml", "--profile", "p"),

@@ -17,12 +17,12 @@ from tests.acceptance.console_rig import BUSY, OK, Night, night
 from redrive import JobSpec, Policy
 from redrive.api import Api
 from redrive.client import Client
-from redrive.console.server import Server
+from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.identity import UNIQUE
 from redrive.errors import Conflict, Forbidden, LedgerUnavailable, NotFound, Unauthenticated
-from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
+from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import Count
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
@@ -37,7 +37,7 @@ def here(tmp_path: Path) -> Iterator[Night]:
 
 @pytest.fixture
 def address(here: Night) -> Iterator[str]:
-    server = Server(Api(here.app), "127.0.0.1", 0, only=True)
+    server = AsgiServer(Api(here.app), "127.0.0.1", 0, only=True)
     yield server.address
     server.close()
 
@@ -68,10 +68,15 @@ def test_it_does_and_tells_what_the_library_does(here: Night, address: str) -> N
         assert far_away.search(chosen).items == near.search(chosen).items
         one = made.deliveries[0]
         assert (far_away.show(one), far_away.attempts(one)) == (near.show(one), near.attempts(one))
-        assert far_away.dead_counts(DeadFilter(tenant="default")) == near.dead_counts(DeadFilter(tenant="default"))
-        assert [letter.delivery for letter in far_away.dead(DeadFilter(deliveries=[one])).items] == [one]
+        assert far_away.dead_letter_counts(DeadLetterFilter(tenant="default")) == near.dead_letter_counts(
+            DeadLetterFilter(tenant="default")
+        )
+        assert [letter.delivery for letter in far_away.dead_letters(DeadLetterFilter(deliveries=[one])).items] == [one]
         for desk in (far_away, near):
-            assert (desk.dead(DeadFilter(deliveries=[])).items, desk.dead_counts(DeadFilter(deliveries=[]))) == ([], [])
+            assert (
+                desk.dead_letters(DeadLetterFilter(deliveries=[])).items,
+                desk.dead_letter_counts(DeadLetterFilter(deliveries=[])),
+            ) == ([], [])
         assert (far_away.due(), far_away.workers()) == (near.due(), list(near.workers()))
         assert far_away.payload(one) == near.payload(one)
         assert far.audit.list().items == app.audit.list().items
@@ -85,8 +90,8 @@ def test_two_people_bring_work_back_from_afar(here: Night, address: str) -> None
     dead = here.publish(3, "default")
     here.work(BUSY)
     ada, ben = Client(address, here.token("ada", Role.OPERATOR)), Client(address, here.token("ben", Role.APPROVER))
-    chosen = Selection(DeadFilter(destination=here.ids["hooks"]))
-    assert ada.plans.look(chosen).selected == 3
+    chosen = Selection(DeadLetterFilter(destination=here.ids["hooks"]))
+    assert ada.plans.preview(chosen).selected == 3
     plan = ada.plans.create(chosen, reason="mended", pacing=Pacing(rate=Rate(10, 1_000_000), canary=0))
     assert plan.awaits_approval
     with pytest.raises(Forbidden):
@@ -99,7 +104,7 @@ def test_two_people_bring_work_back_from_afar(here: Night, address: str) -> None
     done = ada.releases.watch(plan.id, stop=threading.Event(), wait_s=5, seen=lambda view: None)
     assert (done.state, done.delivered, done.approver) == ("done", 3, "ben")
     ada.operations.pausing.pause(Gate(GateKind.DESTINATION, "hooks"), reason="moving", for_us=60_000_000)
-    assert [pause.reason for pause in ben.operations.pausing.board().pauses] == ["moving"]
+    assert [pause.reason for pause in ben.operations.pausing.active_pauses().pauses] == ["moving"]
     assert ben.operations.pausing.in_doubt(Gate(GateKind.DESTINATION, "hooks"), paused=True) == Count(0)
     assert here.app.operations.show(dead[0]).disposition == "delivered"
     ada.close()
@@ -110,7 +115,7 @@ def test_two_people_bring_work_back_from_afar(here: Night, address: str) -> None
 def test_a_program_brings_nothing_back_twice_that_nobody_has_mended(here: Night, address: str) -> None:
     here.publish(1, "default")
     here.work(BUSY)
-    chosen = Selection(DeadFilter(destination=here.ids["hooks"]))
+    chosen = Selection(DeadLetterFilter(destination=here.ids["hooks"]))
     with Client(address, here.token("ada", Role.OPERATOR)) as ada:
         ada.plans.create(chosen, reason="perhaps now", start=True)
         here.release(BUSY)
@@ -126,7 +131,7 @@ def test_a_program_brings_nothing_back_twice_that_nobody_has_mended(here: Night,
 def test_nothing_is_planned_or_closed_but_what_was_looked_at(here: Night, address: str) -> None:
     """Also by a token for one tenant, and where as many are dead as before."""
     here.destination("portal", "acme")
-    chosen = Selection(DeadFilter(tenant="acme"))
+    chosen = Selection(DeadLetterFilter(tenant="acme"))
     with Client(address, here.token("ada", Role.OPERATOR, ["acme"])) as ada:
 
         def one_dies() -> str:
@@ -135,19 +140,19 @@ def test_nothing_is_planned_or_closed_but_what_was_looked_at(here: Night, addres
             return delivery
 
         first = one_dies()
-        plan, letters = ada.plans.look(chosen), ada.letters.look(chosen)
+        plan, letters = ada.plans.preview(chosen), ada.dead_letters.preview(chosen)
         assert (plan.selected, letters.count) == (1, 1)
         here.app.plans.create(chosen, reason="mended", start=True)
         here.release(BUSY)
         with pytest.raises(Conflict, match="selection has changed"):
             ada.plans.create(chosen, reason="mended", seen=plan)  # it has died again, and nobody has looked at that
-        here.app.letters.discard(Selection(deliveries=(first,)), reason="a test")
+        here.app.dead_letters.discard(Selection(deliveries=(first,)), reason="a test")
         one_dies()
         with pytest.raises(Conflict, match="selection has changed"):
             ada.plans.create(chosen, reason="mended", seen=plan)
         with pytest.raises(Conflict, match="selection has changed"):
-            ada.letters.discard(chosen, reason="a test", seen=letters)
-        assert ada.letters.discard(chosen, reason="a test", seen=ada.letters.look(chosen)) == 1
+            ada.dead_letters.discard(chosen, reason="a test", seen=letters)
+        assert ada.dead_letters.discard(chosen, reason="a test", seen=ada.dead_letters.preview(chosen)) == 1
 
 
 @pytest.mark.promise("client-as-library")
@@ -162,7 +167,7 @@ def test_a_destinations_name_is_of_the_tokens_own_tenant(here: Night, address: s
             far.destinations.enable("portal")
         assert not far.destinations.get("portal", tenant="acme").enabled
         changed = replace(far.destinations.get(portal).settings, event_types=("order.*",))
-        assert far.destinations.change(portal, changed).settings.event_types == ("order.*",)
+        assert far.destinations.update(portal, changed).settings.event_types == ("order.*",)
     assert here.app.destinations.get(portal).settings.url == "https://example.com/hooks", (
         "a path that is not told stays"
     )
@@ -179,7 +184,7 @@ def test_it_waits_for_a_server_and_says_who_is_not_there(here: Night) -> None:
     with ThreadPoolExecutor(1) as aside:
         made = aside.submit(patient.publish, "order.paid", {}, event_id="E")
         time.sleep(0.1)
-        server = Server(Api(here.app), "127.0.0.1", port, only=True)
+        server = AsgiServer(Api(here.app), "127.0.0.1", port, only=True)
         try:
             assert made.result(20).created
             with pytest.raises(Unauthenticated), Client(server.address, "redrive_x") as nobody:

@@ -16,7 +16,7 @@ from tests.acceptance.sender_rig import Response, Sender, both_loops, endpoint, 
 from tests.services.postgres import PostgresServer
 
 from redrive import errors
-from redrive.cleanup.target import Target
+from redrive.cleanup.target import SweptDatabase
 from redrive.client.http import Http
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
@@ -81,7 +81,7 @@ def test_forked_client_opens_its_own_connection() -> None:
 def test_child_inherits_no_swept_database_connection(dialect: str, tmp_path: Path, postgres: PostgresServer) -> None:
     (tmp_path / "shop.db").touch()
     url = f"sqlite:///{tmp_path}/shop.db" if dialect == "sqlite" else postgres.url("postgres")
-    with closing(Target(url, url)) as target:
+    with closing(SweptDatabase(url, url)) as target:
 
         def works() -> bool:
             with target.writing() as db:

@@ -32,7 +32,7 @@ from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.policy import OnUnknown
 from redrive.domain.units import DAY
 from redrive.errors import LedgerUnavailable
-from redrive.ledger.queries.filters import DeadFilter
+from redrive.ledger.queries.filters import DeadLetterFilter
 from redrive.recovery.plans import Plans
 from redrive.recovery.preview import Selection
 from redrive.webhooks.settings import SigningSecret
@@ -273,7 +273,7 @@ def test_unsent_deliveries_link_to_a_new_plan(here: Night) -> None:
     bank = here.destination("bank")
     here.publish(4)
     here.work(INVALID)
-    plan = here.app.plans.create(Selection(DeadFilter(destination=bank, since=0)), reason="mended")
+    plan = here.app.plans.create(Selection(DeadLetterFilter(destination=bank, since=0)), reason="mended")
     here.desk.pass_time(3 * HOUR)
     ops = here.browser()
     page = ops.get(f"/redrives/{plan.id}").text
@@ -293,7 +293,7 @@ def test_new_plan_is_linked_only_if_a_url_can_express_the_selection(here: Night)
         for chosen in (
             Selection(deliveries=(one,), doubts_settled=True),
             Selection(deliveries=(two, three)),
-            Selection(DeadFilter(status=422)),
+            Selection(DeadLetterFilter(status=422)),
         )
     )
     here.desk.pass_time(3 * HOUR)
@@ -312,7 +312,7 @@ def test_discarded_dead_letters_do_not_count_as_remaining(here: Night) -> None:
     one, _ = here.publish(2)
     here.work(INVALID)
     plan = here.app.plans.create(Selection(), reason="mended")
-    here.app.letters.discard(Selection(deliveries=(one,)), reason="test data")
+    here.app.dead_letters.discard(Selection(deliveries=(one,)), reason="test data")
     here.app.releases.start(plan.id)
     here.release()
     page = text(here.browser(), f"/redrives/{plan.id}")
@@ -339,7 +339,7 @@ def test_discarded_dead_letter_is_not_offered_after_late_reports(here: Night) ->
     here.destination("bank")
     (one,) = here.publish()
     here.work(INVALID)
-    here.app.letters.discard(Selection(deliveries=(one,)), reason="a test")
+    here.app.dead_letters.discard(Selection(deliveries=(one,)), reason="a test")
     for fence in range(2, 6):
         late = "INSERT INTO @transition (seq, at, kind, generation, fence) VALUES (1, ?, 'evidence_retryable', 0, ?)"
         here.desk.change(late, here.desk.now, fence)
@@ -445,7 +445,7 @@ class Slowly:
     """Blocks the previews selected by ``which`` until the test sets ``go``."""
 
     def __init__(
-        self, monkeypatch: pytest.MonkeyPatch, name: str = "look", which: Callable[[Any], bool] = lambda chosen: True
+        self, monkeypatch: pytest.MonkeyPatch, name: str = "preview", which: Callable[[Any], bool] = lambda chosen: True
     ) -> None:
         self.begun, self.go = 0, threading.Event()
         look = getattr(Plans, name)
@@ -564,12 +564,12 @@ def test_background_error_is_shown_until_retried(here: Night, monkeypatch: pytes
     here.publish(12)
     here.work(INVALID)
     ops = here.browser()
-    lose_one(monkeypatch, "look")
+    lose_one(monkeypatch, "preview")
     lost = arrived(ops, ops.get("/redrives/new?since=3h").text)
     assert "The connection was lost" in words(lost)
     found = arrived(ops, ops.get(link(lost, "Try again")).text)
     assert mentions(words(found), "12 dead letters can", "portal")
-    lose_one(monkeypatch, "look")
+    lose_one(monkeypatch, "preview")
     action, filled = form(found, "Request approval to replay 12")
     lost = arrived(ops, ops.post(action, data=filled | {"reason": "a corrected table"}).text)
     assert "The connection was lost" in words(lost)
@@ -648,10 +648,10 @@ def test_stale_preview_creates_no_plan(here: Night, quick: int, monkeypatch: pyt
     assert "changed since the preview" in words(page)
     page = arrived(ops, page)
     assert 'value="a corrected table"' in page
-    here.app.plans.approve_over(5, reason="careful")
+    here.app.plans.set_approval_threshold(5, reason="careful")
     page = pressed(page, "Replay 6")
     assert "changed since the preview" in words(page)
-    here.app.plans.approve_over(None, reason="too careful")
+    here.app.plans.set_approval_threshold(None, reason="too careful")
     page = pressed(page, "Request approval to replay 6")
     assert here.app.plans.list() == []
     assert "to 2 destinations is running" in words(pressed(page, "Replay 6"))
@@ -662,7 +662,7 @@ def test_plan_excludes_dead_letters_newer_than_the_preview(here: Night, monkeypa
     here.destination("portal")
     here.publish(3)
     here.work(INVALID)
-    look = Plans.look
+    look = Plans.preview
 
     def more_die() -> None:
         here.desk.pass_time(SECOND)
@@ -670,11 +670,11 @@ def test_plan_excludes_dead_letters_newer_than_the_preview(here: Night, monkeypa
         here.work(INVALID)
 
     def late(plans: Plans, chosen: Selection, **how: Any) -> Any:
-        monkeypatch.setattr(Plans, "look", look)
+        monkeypatch.setattr(Plans, "preview", look)
         more_die()
         return look(plans, chosen, **how)
 
-    monkeypatch.setattr(Plans, "look", late)
+    monkeypatch.setattr(Plans, "preview", late)
     ops = here.browser()
     plan = ops.get("/redrives/new").text
     more_die()
@@ -859,7 +859,7 @@ def test_pages_explain_pauses_final_attempts_and_policy_changes(here: Night) -> 
     pause = text(ops, "/pauses")
     assert mentions(pause, "until resumed", "moving", "not expire")
     assert "1 Blocked by a pause Resume" in text(ops, "/redrives/new")
-    dead = text(ops, f"/deliveries/{here.app.operations.dead().items[0].delivery}")
+    dead = text(ops, f"/deliveries/{here.app.operations.dead_letters().items[0].delivery}")
     assert mentions(dead, "retryable", "http_5xx", "503", "12.5 ms")
     assert "No automatic retries" in dead
     assert mentions(dead, "Original", "Accepted", "1 attempt")
@@ -919,7 +919,7 @@ def test_preview_warns_about_duplicates(here: Night) -> None:
     assert mentions(text(ops, f"/redrives/new?destination={identifier}"), "bank deduplicates", "reported: 4")
     here.desk.pass_time(SECOND)
     moved = replace(here.app.destinations.get(identifier).settings, url="https://example.com/v2")
-    here.app.destinations.change(identifier, moved)
+    here.app.destinations.update(identifier, moved)
     assert "1 may be processed twice" in text(ops, "/redrives/new"), "who is there now has seen nothing"
     assert "Check with bank" in text(ops, f"/deliveries/{doubted}")
 
@@ -952,7 +952,7 @@ def test_every_kind_of_pause_can_be_resumed(here: Night) -> None:
     assert mentions(words(pauses), "Tenant acme", "Paused", "ann", "until resumed", "moving")
     press(ops, pauses, "Resume acme", reason="there")
     press(ops, ops.get("/pauses").text, "Resume webhook", reason="there")
-    assert pausing.board().pauses == ()
+    assert pausing.active_pauses().pauses == ()
     assert "Nothing is paused" in text(ops, "/pauses")
 
 
@@ -979,7 +979,7 @@ def test_paused_destination_shows_its_test_result(here: Night) -> None:
                 assert "Next step: resume" not in words(page)
             here.desk.pass_time(SECOND)
             settings = replace(shop.settings, event_types=("lease.*",))
-            app.destinations.change(shop.destination_id, settings, tenant=shop.tenant, reason="fewer")
+            app.destinations.update(shop.destination_id, settings, tenant=shop.tenant, reason="fewer")
             assert mentions(text(ops, plan), "Next step: test shop", "changed", "failed")
             page = ops.get(f"/destinations/{shop.destination_id}").text
             here.desk.pass_time(SECOND)
@@ -1090,7 +1090,7 @@ def test_settings_change_invalidates_the_last_test(here: Night) -> None:
     assert mentions(text(ops, at), "ready to resume", "succeeded")
     here.desk.pass_time(SECOND)
     settings = here.app.destinations.get(bank).settings
-    here.app.destinations.change(bank, replace(settings, url="https://example.com/v2"))
+    here.app.destinations.update(bank, replace(settings, url="https://example.com/v2"))
     page = ops.get(at).text
     assert "until resumed" in words(page)
     assert mentions(words(page), "Next step: test bank", "changed", "succeeded")
@@ -1126,7 +1126,7 @@ def test_replay_without_a_worker_is_shown_as_waiting(here: Night) -> None:
     here.destination("bank", "zoe")
     here.publish(1, "zoe")
     here.work()
-    plan = here.app.plans.create(Selection(DeadFilter(tenant="acme")), reason="mended", actor="dev")
+    plan = here.app.plans.create(Selection(DeadLetterFilter(tenant="acme")), reason="mended", actor="dev")
     here.app.releases.start(plan.id)
     here.desk.pass_time(HOUR)
     for person in (here.browser(), here.browser("their own", Role.OPERATOR, ["acme"])):
@@ -1401,8 +1401,8 @@ def test_halt_all_is_offered_during_a_ledger_outage(here: Night, monkeypatch: py
         raise LedgerUnavailable("the ledger did not answer within 5 s")
 
     with monkeypatch.context() as broken:
-        broken.setattr("redrive.insight.bounded_queries.Glance.deliveries", fails)
-        broken.setattr("redrive.operations.pausing.Pausing.board", fails)
+        broken.setattr("redrive.insight.bounded_queries.BoundedQueries.deliveries", fails)
+        broken.setattr("redrive.operations.pausing.Pausing.active_pauses", fails)
         page = ops.get("/deliveries")
         assert page.status_code == 503
         assert mentions(words(page.text), "ledger", "not", "within 5 s")

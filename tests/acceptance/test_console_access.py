@@ -20,13 +20,13 @@ from tests.acceptance.test_console import form, link, press, text, words
 from tests.wording import mentions
 
 from redrive import JobSpec, Policy
-from redrive.auth.denials import Refusals
+from redrive.auth.denials import DenialRecorder
 from redrive.console import Console
 from redrive.console.application import ACTIONS, PAGES
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Outcome
-from redrive.ledger.queries.filters import DeadFilter
+from redrive.ledger.queries.filters import DeadLetterFilter
 from redrive.recovery.preview import Selection
 
 
@@ -67,7 +67,7 @@ def test_every_page_requires_sign_in(here: Night) -> None:
 @pytest.mark.promise("console-closed")
 def test_link_works_once_and_sign_out_ends_the_session(here: Night) -> None:
     browser = TestClient(Console(here.app), headers=OWN, follow_redirects=False)
-    link = f"/sign-in/{here.app.tokens.link('ada', Role.ADMIN)}"
+    link = f"/sign-in/{here.app.tokens.create_sign_in_link('ada', Role.ADMIN)}"
     assert browser.head(link).status_code == 200, "to look whether it is there uses nothing up"
     answer = browser.get(link)
     cookie = answer.headers["set-cookie"].lower()
@@ -111,7 +111,7 @@ def test_form_can_be_resubmitted_after_the_session_expires(here: Night) -> None:
     assert "Reason ticket <4711> Until 4h" in words(late.text)
     ops.post("/sign-in", data={"token": secret})  # on another page of the same browser
     assert "Paused since" in words(press(ops, late.text, "Sign in and submit", token=""))
-    (pause,) = here.app.operations.pausing.board().pauses
+    (pause,) = here.app.operations.pausing.active_pauses().pauses
     assert (pause.reason, pause.until_at) == ("ticket <4711>", pause.paused_at + 4 * HOUR)
 
 
@@ -164,7 +164,7 @@ def test_cross_site_posts_are_rejected(here: Night, headers: dict[str, str], tak
     del ops.headers["sec-fetch-site"]
     answer = ops.post(f"/destinations/{identifier}/pause", data={"reason": "moving", "until": ""}, headers=headers)
     assert answer.status_code == (200 if taken else 403)
-    assert bool(here.app.operations.pausing.board().pauses) is taken
+    assert bool(here.app.operations.pausing.active_pauses().pauses) is taken
 
 
 @pytest.mark.promise("console-posts")
@@ -180,7 +180,7 @@ def test_malformed_posts_are_rejected(here: Night) -> None:
     )
     assert ops.get(path).status_code == 404
     assert ops.put("/").status_code == 404
-    assert here.app.operations.pausing.board().pauses == ()
+    assert here.app.operations.pausing.active_pauses().pauses == ()
 
 
 @pytest.mark.promise("console-refusals")
@@ -235,7 +235,7 @@ def test_cross_site_posts_are_audited_at_a_limited_rate(here: Night, monkeypatch
 def test_excess_denials_are_counted_instead_of_audited(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     clock = [0.0]
     monkeypatch.setattr("redrive.auth.denials.time", SimpleNamespace(monotonic=lambda: clock[0]))
-    refusals, before = Refusals(here.app), entries(here)
+    refusals, before = DenialRecorder(here.app), entries(here)
     for name in ["ada"] * 100 + ["ben"]:
         refusals.tell(name, "look", "a viewer may not do that")
     assert entries(here) == before + 61
@@ -285,7 +285,7 @@ def others_did(here: Night, tenant: str, name: str) -> dict[str, str]:
     pausing, gate = here.app.operations.pausing, Gate(GateKind.DESTINATION, bank)
     pausing.pause(gate, reason="hush", actor="eve")
     pausing.resume(gate, reason="hush", actor="eve")
-    plan = here.app.plans.create(Selection(DeadFilter(destination=bank)), reason="hush", actor="eve")
+    plan = here.app.plans.create(Selection(DeadLetterFilter(destination=bank)), reason="hush", actor="eve")
     here.app.releases.start(plan.id)
     pausing.pause(gate, reason="hush", actor="eve")
     return {"/deliveries": theirs, "/destinations": bank, "/redrives": plan.id}

@@ -20,7 +20,7 @@ from tests.wording import mentions
 
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Rate
-from redrive.ledger.queries.filters import DeadFilter
+from redrive.ledger.queries.filters import DeadLetterFilter
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 from redrive.webhooks.settings import SigningSecret
@@ -126,7 +126,7 @@ def faults(page: Page, name: str, *, frame: bool = False, looks: Iterable[int] =
 @pytest.mark.promise("console-accessible")
 @pytest.mark.full
 def test_pages_are_accessible_and_fit_the_viewport(chromium: Browser, here: Night) -> None:
-    dead, other = here.app.operations.dead().items[0].delivery, here.publish()[0]
+    dead, other = here.app.operations.dead_letters().items[0].delivery, here.publish()[0]
     here.work(BUSY)
     plans, releases = here.app.plans, here.app.releases
     done = plans.create(Selection(deliveries=(other,)), reason="mended", actor="dev")
@@ -264,7 +264,7 @@ def test_background_plan_error_appears_automatically(
         page.fill("[name=reason]", "new secret")
         page.get_by_role("button", name="Request approval to replay 12").click()
         expect(page.locator("h1")).to_contain_text("Creating a plan for 12")
-        here.app.letters.discard(Selection(DeadFilter(tenant="acme")), reason="a test")
+        here.app.dead_letters.discard(Selection(DeadLetterFilter(tenant="acme")), reason="a test")
         slowly.go.set()
         expect(page.locator("main")).to_contain_text("No dead letters to replay", timeout=20_000)
 

@@ -82,7 +82,7 @@ def test_both_work_under_one_address(here: Night, address: str) -> None:
         page = browser.post(action, data=filled | {"reason": "moving"})
         assert (page.status_code, "moving" in page.text) == (200, True)
         assert browser.get("/").text == "the shop at /, []", "the console's cookies are its own"
-    assert [pause.actor for pause in here.app.operations.pausing.board().pauses] == ["ada"]
+    assert [pause.actor for pause in here.app.operations.pausing.active_pauses().pauses] == ["ada"]
 
 
 SESSION_AUTHENTICATION = """

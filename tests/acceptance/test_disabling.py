@@ -34,13 +34,13 @@ from redrive import Context, Policy, Redrive, Retry
 from redrive.app import JobSpec
 from redrive.domain.breaker import HEARD_US, BreakerRules
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.domain.units import HOUR
 from redrive.domain.worker_report import DestinationTally, WorkerReport
 from redrive.errors import RedriveError, TooMuchWaiting
 from redrive.ledger.limits import gates
 from redrive.runtime import periodic as background
-from redrive.webhooks.disabling import DISABLED, Disabling
+from redrive.webhooks.disabling import DISABLED, AutoDisabler
 from redrive.worker.settings import WorkerSettings
 
 POLICY = Policy(max_attempts=7, base="1ms", cap="5ms")
@@ -76,7 +76,7 @@ def history(app: Redrive, gate: Gate) -> list[str]:
 
 
 def look(app: Redrive, after_us: int | None = None) -> None:
-    Disabling(app.ledger, app.destinations, app.tell, after_us=after_us).look()
+    AutoDisabler(app.ledger, app.destinations, app.publish_system_event, after_us=after_us).look()
 
 
 # --- blocks ---------------------------------------------------------------------------------------------
@@ -274,7 +274,7 @@ def test_one_held_delivery_tries_a_disabled_destination_and_brings_it_back(url: 
         due(app, url)
         asyncio.run(tried(1))
         assert not app.destinations.get("a").enabled, "410 again"
-        assert len(app.operations.dead().items) <= before, "the one that tried it is not dead of that"
+        assert len(app.operations.dead_letters().items) <= before, "the one that tried it is not dead of that"
         assert sum(view.hold is not None for view in app.operations.search(limit=20).items) >= 3
         back.set()
         due(app, url)
@@ -350,7 +350,7 @@ def test_a_destination_is_not_disabled_for_want_of_work(url: str) -> None:
         look(app, after_us=120 * HOUR)
         assert app.destinations.get("a").enabled
         app.publish("order.paid", {}, event_id=1)
-        assert len(asyncio.run(app.ledger.claim(worker, [("webhook", 1)], Wants(1), 30_000_000)).leases) == 1
+        assert len(asyncio.run(app.ledger.claim(worker, [("webhook", 1)], LaneDemand(1), 30_000_000)).leases) == 1
         look(app, after_us=120 * HOUR)
         assert app.destinations.get("a").enabled, "it is being tried"
         failed(1)
@@ -390,10 +390,10 @@ def test_telling_again_after_a_crash_tells_nobody_twice(url: str) -> None:
         execute(url, "UPDATE {s}destination SET announced_at = NULL")  # a worker may have told it by now
 
         def publish(*told: Any) -> None:
-            app.tell(*told)
+            app.publish_system_event(*told)
             raise Crashed("after the event, before the mark")
 
-        Disabling(app.ledger, app.destinations, publish, after_us=None).look()
+        AutoDisabler(app.ledger, app.destinations, publish, after_us=None).look()
         assert execute(url, "SELECT announced_at FROM {s}destination WHERE enabled = 0") == [(None,)]
         look(app)
         ((announced, disabled),) = execute(
@@ -437,7 +437,7 @@ def test_a_destination_is_tried_even_if_nobody_can_be_told(url: str) -> None:
             raise Crashed("before the event")
 
         execute(url, "UPDATE {s}destination SET probe_at = 1, announced_at = NULL")
-        Disabling(app.ledger, app.destinations, publish, after_us=None).look()
+        AutoDisabler(app.ledger, app.destinations, publish, after_us=None).look()
         assert history(app, Gate(GateKind.DESTINATION, made.destination_id)) == ["disabled", "probed"]
 
 

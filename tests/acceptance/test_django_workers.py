@@ -92,7 +92,7 @@ for name in {names!r}:
 
     def dead_letters(self) -> dict[str, tuple[str, bool]]:
         names = {job: name for name, job in self.jobs.items()}
-        return {names[dead.delivery]: (dead.cause, dead.ambiguous) for dead in self.app.operations.dead().items}
+        return {names[dead.delivery]: (dead.cause, dead.ambiguous) for dead in self.app.operations.dead_letters().items}
 
     def task_results(self, *names: str) -> list[list[object]]:
         """Return the status and the numbers of attempts and errors that Django reports for each task."""

@@ -13,7 +13,7 @@ from tests.acceptance.fleet_support import LATER, POLICY, burst, job, made, regi
 from redrive import Context, Retry
 from redrive.app import JobSpec
 from redrive.errors import InvalidInput
-from redrive.runtime.runner import Rest
+from redrive.runtime.runner import BurstResult
 
 
 @pytest.mark.promise("worker-burst")
@@ -22,7 +22,7 @@ def test_a_burst_does_what_is_due_and_says_when_the_next_is(url: str) -> None:
     ran: list[Any] = []
     with made(url) as app:
         job(app, ran)
-        assert burst(app) == Rest(None, None), "nothing waits"
+        assert burst(app) == BurstResult(None, None), "nothing waits"
         app.enqueue_many([JobSpec("job", n, n) for n in range(30)])
         later = app.enqueue("job", "later", key="later", delay=600).delivery_id
         app.enqueue("other", key=1, policy=POLICY, allow_unknown=True, delay=1)  # not this application's
@@ -53,7 +53,7 @@ def test_a_burst_is_not_kept_by_a_retry_but_by_what_runs(url: str) -> None:
         app.enqueue("fails", key=1)
         app.enqueue("long", key=1)
 
-        async def main() -> Rest | None:
+        async def main() -> BurstResult | None:
             task = asyncio.create_task(app.work(burst=True))
             await until(lambda: app.operations.status().dispositions["leased"].count == 1)
             await asyncio.sleep(0.3)
@@ -85,7 +85,7 @@ def test_a_burst_lingers_for_work_and_anew_after_it(url: str) -> None:
             await until(lambda: ran)
             had = time.monotonic()
             async with asyncio.timeout(DEADLINE_S):
-                assert await task == Rest(None, None)
+                assert await task == BurstResult(None, None)
             assert time.monotonic() - had >= 0.55, "it stayed that long after the work"
             return time.monotonic() - begun
 
@@ -124,7 +124,7 @@ def test_a_burst_that_is_stopped_says_nothing_of_the_next(url: str) -> None:
     with made(url) as app:
         job(app)
 
-        async def main() -> Rest | None:
+        async def main() -> BurstResult | None:
             stop = asyncio.Event()
             task = asyncio.create_task(app.work(burst=True, linger=60, stop=stop))
             await until(app.operations.workers)

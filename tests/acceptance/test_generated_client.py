@@ -12,7 +12,7 @@ import pytest
 from tests.acceptance.console_rig import night
 
 from redrive.api import Api
-from redrive.console.server import Server
+from redrive.console.server import AsgiServer
 
 GENERATOR = "openapi-python-client==0.29.1"
 """Installed in its own environment, because its requirements conflict with the locked development versions."""
@@ -48,7 +48,7 @@ def test_a_generated_client_publishes_and_enqueues(tmp_path: Path) -> None:
     with night(tmp_path / "ledger.db") as here:
         here.destination("crm")
         here.app.handler("bill")(lambda ctx, payload: None)
-        server = Server(Api(here.app), "127.0.0.1", 0, only=True)
+        server = AsgiServer(Api(here.app), "127.0.0.1", 0, only=True)
         try:
             api = f"{server.address}/api/v1"
             options = ("--meta=none", "--output-path=generated", "--config=config.yml", "--fail-on-warning")

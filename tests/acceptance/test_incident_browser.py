@@ -14,7 +14,7 @@ from tests.services.nginx import behind_nginx
 
 from redrive import Redrive
 from redrive.domain.actor import Role
-from redrive.ledger.queries.criteria import DeadFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.preview import Selection
 
 
@@ -37,7 +37,7 @@ def test_drain_a_backlog_behind_nginx_with_default_settings(
         far.answers["/orders"] = 503
         with behind_nginx(tmp_path) as site, chromium.new_context(ignore_https_errors=True) as context:
             page = context.new_page()
-            page.goto(f"{site.url}/sign-in/{app.tokens.link('ann', Role.OPERATOR)}")
+            page.goto(f"{site.url}/sign-in/{app.tokens.create_sign_in_link('ann', Role.OPERATOR)}")
             page.wait_for_url(f"{site.url}/")
 
             # Light traffic reaches a long backoff. Heavier traffic then opens the circuit breaker.
@@ -94,7 +94,7 @@ def test_select_rows_and_approve_a_replay_on_a_phone(chromium: Browser, tmp_path
             page.wait_for_url("**/redrives/rdr_*")
             here.release()
 
-            plan = here.app.plans.create(Selection(DeadFilter(tenant="acme")), reason="fixed", actor="ann")
+            plan = here.app.plans.create(Selection(DeadLetterFilter(tenant="acme")), reason="fixed", actor="ann")
             assert plan.selected == 11
             page.goto(f"{address}/redrives/{plan.id}")
             warning, button = (page.locator(one).bounding_box() for one in ("#duplicates", "[value=approve]"))

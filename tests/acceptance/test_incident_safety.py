@@ -19,8 +19,8 @@ from redrive.console.application import PAGES
 from redrive.domain.policy import OnUnknown
 from redrive.errors import InvalidInput
 from redrive.insight.overview import Overview
-from redrive.insight.situation import Does
-from redrive.ledger.queries.criteria import DeadFilter
+from redrive.insight.situation import HealthLevel
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.preview import Selection
 
 HOLD = Policy(max_attempts=1, max_age=HOUR, on_unknown=OnUnknown.HOLD)
@@ -45,7 +45,7 @@ def test_consent_does_not_survive_a_wider_filter(here: Night) -> None:
         assert ops.post(action.replace(bank, other), data=fields).is_client_error
     assert ops.post(action, data=fields).is_success
     here.release()
-    assert [one.destination for one in here.app.operations.dead().items] == [shop] * 3
+    assert [one.destination for one in here.app.operations.dead_letters().items] == [shop] * 3
 
 
 @pytest.mark.parametrize("status", [520, 522, 524, 527, 598, 599, 521])
@@ -54,8 +54,8 @@ def test_gateway_errors_stored_as_retryable_are_judged_by_status(here: Night, st
     here.publish()
     here.work(replace(BUSY, status=status))
     unknown = status != 521
-    assert here.app.plans.look(Selection()).selected == (not unknown)
-    assert len(here.app.operations.dead(DeadFilter(ambiguous=True)).items) == unknown
+    assert here.app.plans.preview(Selection()).selected == (not unknown)
+    assert len(here.app.operations.dead_letters(DeadLetterFilter(ambiguous=True)).items) == unknown
 
 
 @pytest.mark.parametrize("name", ["tenant", "scope", "destination", "handler"])
@@ -63,7 +63,7 @@ def test_gateway_errors_stored_as_retryable_are_judged_by_status(here: Night, st
 def test_every_interface_refuses_an_empty_filter(here: Night, name: str) -> None:
     empty: dict[str, Any] = {name: ""}
     with pytest.raises(InvalidInput):
-        Selection(DeadFilter(**empty))
+        Selection(DeadLetterFilter(**empty))
     for command in (["dead", "discard"], ["plan", "create"], ["replay"]):
         ran = run(*command, f"--{name}", "", "--reason", "x", "--ledger", here.desk.url)
         assert (ran.code, "empty" in str(ran)) == (2, True)
@@ -86,10 +86,10 @@ def test_a_dash_selects_only_jobs_without_a_destination(here: Night) -> None:
     here.destination("bank")
     here.publish()
     here.work(INVALID)
-    chosen = Selection(DeadFilter(destination="-"))
+    chosen = Selection(DeadLetterFilter(destination="-"))
     assert chosen.as_dict()["destination"] == ""
     assert Selection.of({"destination": ""}, ()) == chosen
-    assert here.app.plans.look(chosen).selected == 0
+    assert here.app.plans.preview(chosen).selected == 0
 
 
 @pytest.mark.full
@@ -101,7 +101,7 @@ def test_every_page_renders_at_every_stage_of_an_incident(here: Night) -> None:
         routes = (path.replace(":path", "") for path in PAGES if path.startswith(prefix + "/{id"))
         paths.extend(route.format(id=identifier) for route in routes)
 
-    def health() -> list[Does]:
+    def health() -> list[HealthLevel]:
         here.desk.pass_time(SECOND)
         assert [path for path in paths if ops.get(path).status_code != 200] == []
         return [one.does for one in Overview(here.app.ledger).destinations()]
@@ -111,22 +111,22 @@ def test_every_page_renders_at_every_stage_of_an_incident(here: Night) -> None:
     oldest = here.publish(51)[0]
     created("/destinations", bank)
     created("/deliveries", oldest)
-    assert health() == [Does.WORKS]
+    assert health() == [HealthLevel.WORKS]
     here.work(INVALID)
-    assert health() == [Does.FAILS]
+    assert health() == [HealthLevel.FAILS]
     ops.post(f"/destinations/{bank}/pause", data={"reason": "failing"})
-    assert health() == [Does.PAUSED]
+    assert health() == [HealthLevel.PAUSED]
     action, fields = form(ops.get(f"/destinations/{bank}").text, "Resume")
     ops.post(action, data={**fields, "reason": "fixed"})
     plan = here.app.plans.create(Selection(deliveries=(oldest,)), reason="fixed")
     created("/redrives", plan.id)
-    assert health() == [Does.FAILS]
+    assert health() == [HealthLevel.FAILS]
     here.app.releases.start(plan.id)
-    assert health() == [Does.FAILS]
+    assert health() == [HealthLevel.FAILS]
     here.release()
-    assert health() == [Does.WORKS]
+    assert health() == [HealthLevel.WORKS]
     created("/redrives", here.app.plans.create(Selection(), reason="the rest, awaiting approval").id)
-    assert health() == [Does.WORKS]
+    assert health() == [HealthLevel.WORKS]
 
 
 def test_a_large_pending_plan_does_not_hide_a_recovery(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -137,4 +137,4 @@ def test_a_large_pending_plan_does_not_hide_a_recovery(here: Night, monkeypatch:
     here.app.releases.start(here.app.plans.create(Selection(deliveries=(oldest,)), reason="fixed").id)
     here.release()
     here.app.plans.create(Selection(), reason="the rest")
-    assert [one.does for one in Overview(here.app.ledger).destinations()] == [Does.WORKS]
+    assert [one.does for one in Overview(here.app.ledger).destinations()] == [HealthLevel.WORKS]

@@ -14,9 +14,9 @@ from tests.acceptance.console_rig import BUSY, HOUR, INVALID, UNSURE, Night, nig
 
 from redrive.api import Api
 from redrive.client import Client
-from redrive.console.server import Server
+from redrive.console.server import AsgiServer
 from redrive.errors import InvalidInput
-from redrive.ledger.queries.criteria import PARAMETERS, DeadFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter, DeliveryFilter
 from redrive.recovery.preview import Selection
 
 
@@ -31,7 +31,7 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Night]:
 
 @pytest.fixture
 def client(here: Night) -> Iterator[Client]:
-    server = Server(Api(here.app), "127.0.0.1", 0, only=True)
+    server = AsgiServer(Api(here.app), "127.0.0.1", 0, only=True)
     with Client(server.address, here.token("ada")) as made:
         yield made
     server.close()
@@ -63,13 +63,13 @@ def test_every_interface_selects_the_same_deliveries(here: Night, client: Client
         fields, encoded = {parameter.field: value}, parameter.encode(value)
         for operations in (here.app.operations, client.operations):
             assert {one.id for one in operations.search(DeliveryFilter(**fields)).items} == expected, name
-            assert {one.delivery for one in operations.dead(DeadFilter(**fields)).items} == expected, name
+            assert {one.delivery for one in operations.dead_letters(DeadLetterFilter(**fields)).items} == expected, name
         for group, tab in (("delivery", "all"), ("dead", "dead")):
             page = browser.get("/deliveries", params={"state": tab, name: encoded}).text
             assert f'name="{name}"' in page
             for text in (page, ok(group, "list", *shlex.split(parameter.option(encoded))).out):
                 assert set(re.findall(r"dlv_\w{26}", text)) == expected, name
-    assert client.plans.look(Selection(DeadFilter(accepted_until=boundary))).selected == 2
+    assert client.plans.preview(Selection(DeadLetterFilter(accepted_until=boundary))).selected == 2
     assert browser.get("/deliveries?status=teapot").status_code == 422
 
 
@@ -82,8 +82,10 @@ def test_client_rejects_a_filter_that_it_cannot_send(here: Night, client: Client
     here.publish()
     here.work(INVALID)
     with pytest.raises(InvalidInput):
-        client.letters.discard(Selection(DeadFilter(tenant="acme", event_types=["other.*"])), reason="test data")
-    assert len(client.operations.dead().items) == 1
+        client.dead_letters.discard(
+            Selection(DeadLetterFilter(tenant="acme", event_types=["other.*"])), reason="test data"
+        )
+    assert len(client.operations.dead_letters().items) == 1
 
 
 def test_every_interface_names_the_operator_who_confirmed_the_effect(here: Night, client: Client) -> None:

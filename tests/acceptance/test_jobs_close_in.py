@@ -1,4 +1,4 @@
-"""``ctx.close_in``: effect and outcome in one transaction on the ledger's own file."""
+"""``ctx.complete_in``: effect and outcome in one transaction on the ledger's own file."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def effect_in(app: Redrive, way: str, *, no_op: bool = False, after: Any = None)
                     conn.execute("BEGIN IMMEDIATE")
                 try:
                     conn.execute(INSERT, {"fence": context.fence})
-                    context.close_in(conn, no_op=no_op)
+                    context.complete_in(conn, no_op=no_op)
                     if after:
                         after(context)
                     conn.execute("COMMIT")
@@ -73,7 +73,7 @@ def effect_in(app: Redrive, way: str, *, no_op: bool = False, after: Any = None)
         try:
             with Session(engine) if way == "Session" else engine.connect() as connection, connection.begin():
                 connection.execute(sa.text(INSERT), {"fence": context.fence})
-                context.close_in(connection, no_op=no_op)
+                context.complete_in(connection, no_op=no_op)
                 if after:
                     after(context)
         finally:
@@ -87,7 +87,7 @@ def effect_in(app: Redrive, way: str, *, no_op: bool = False, after: Any = None)
                 connection.begin(),
             ):
                 await connection.execute(sa.text(INSERT), {"fence": context.fence})
-                await context.close_in_async(connection, no_op=no_op)
+                await context.complete_in_async(connection, no_op=no_op)
                 if after:
                     after(context)
         finally:
@@ -174,7 +174,7 @@ def test_a_close_in_that_is_never_committed_is_not_delivered(tmp_path: Path) -> 
         def job(context: Context, payload: Any) -> None:
             with contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
                 conn.execute(INSERT, {"fence": context.fence})
-                context.close_in(conn)
+                context.complete_in(conn)
                 if context.attempt == 2:
                     conn.commit()
 
@@ -235,7 +235,7 @@ def test_close_in_on_another_database_is_refused_and_nothing_is_recorded(tmp_pat
             with contextlib.closing(sqlite3.connect(tmp_path / "other.db")) as conn:
                 conn.execute("CREATE TABLE t (x)")
                 try:
-                    context.close_in(conn)
+                    context.complete_in(conn)
                 except InvalidInput as exc:
                     errors.append(exc)
                     raise
@@ -253,9 +253,9 @@ def test_closing_twice_in_one_transaction_is_lease_lost(tmp_path: Path) -> None:
         @app.handler("job", policy=ONCE)
         def job(context: Context, payload: Any) -> None:
             with contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
-                context.close_in(conn)
+                context.complete_in(conn)
                 with pytest.raises(LeaseLost):
-                    context.close_in(conn)
+                    context.complete_in(conn)
                 conn.commit()
 
         it = app.enqueue("job", key=1)

@@ -75,7 +75,7 @@ def test_the_numbers_in_the_text_are_the_codes() -> None:
 
 def test_the_worked_example_adds_up() -> None:
     ceiling = fairness.capacity(50, 0.4 * SECOND, 10.0, None)
-    assert (ceiling.per_second, ceiling.bound) == (10.0, fairness.Bound.RATE)
+    assert (ceiling.per_second, ceiling.bound) == (10.0, fairness.Bottleneck.RATE)
     assert "W / S = 125/s" in FLAT
     assert fairness.capacity(50, 0.4 * SECOND, None, None).per_second == 125.0
     assert "9,000 x 1.25 / (10 - 7.5) = 4,500 s" in FLAT

@@ -13,7 +13,7 @@ from tests.acceptance.engine_support import make, until, working
 from redrive import Context
 from redrive.ledger.sqlite.ledger import SqliteLedger
 from redrive.runtime import runner as running
-from redrive.worker.maintenance import Job, Maintenance
+from redrive.worker.maintenance import Maintenance, MaintenanceTask
 
 JOBS = {
     "reaping",
@@ -43,9 +43,11 @@ def test_no_background_job_ends_on_an_unexpected_exception(
         return call
 
     class Often(Maintenance):
-        def __init__(self, jobs: list[Job], random: Any, take_turn: Any) -> None:
+        def __init__(self, jobs: list[MaintenanceTask], random: Any, take_turn: Any) -> None:
             names.extend(job.name for job in jobs)
-            super().__init__([Job(job.name, 0.05, job.run, urgent=job.urgent) for job in jobs], random, take_turn)
+            super().__init__(
+                [MaintenanceTask(job.name, 0.05, job.run, urgent=job.urgent) for job in jobs], random, take_turn
+            )
 
     for name in ("overdue", "report", "peek_sync", "read_sync", "transact_sync"):
         monkeypatch.setattr(SqliteLedger, name, failing(getattr(SqliteLedger, name)))

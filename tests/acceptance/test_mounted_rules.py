@@ -52,7 +52,7 @@ def test_the_console_requires_approval(here: Night) -> None:
     )
     browser.post(action, data=values | {"reason": "fixed"})
     assert [(plan.selected, plan.needs_approval) for plan in here.app.plans.list()] == [(10, True)]
-    assert not here.app.releases.going_out()
+    assert not here.app.releases.list_running()
 
 
 def test_the_command_explains_how_to_enforce_the_threshold_everywhere(here: Night) -> None:

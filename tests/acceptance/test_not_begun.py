@@ -28,7 +28,7 @@ from tests.services.threads import TOO_LARGE
 from redrive import Context, Policy, Redrive, Unknown
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import LedgerUnavailable
-from redrive.webhooks.catalog import STALE_S, Catalog
+from redrive.webhooks.catalog import STALE_S, DestinationCache
 from redrive.worker import jobs
 from redrive.worker.settings import WorkerSettings
 
@@ -73,7 +73,7 @@ def test_a_ledger_that_fails_is_asked_once_for_all_webhooks_that_are_about_to_st
     now = [0.0]
     with make(tmp_path) as app:
         ledger = faulty(app)
-        catalog = Catalog(
+        catalog = DestinationCache(
             app.ledger, app.address_policy, lambda: now[0] + silent_s * ledger.refused.get("read_sync", 0)
         )
         ledger.refuse["read_sync"] = LedgerUnavailable("the server does not answer")

@@ -20,7 +20,7 @@ from tests.services.postgres import PostgresServer
 from redrive import Conflict, JobSpec, Redrive
 from redrive.api import Api
 from redrive.client import Client
-from redrive.console.server import Server
+from redrive.console.server import AsgiServer
 from redrive.errors import LedgerBusy
 from redrive.testing import Sandbox
 
@@ -140,7 +140,7 @@ def test_a_job_runs_while_transactions_queue_for_its_key(url: str) -> None:
 
 
 def test_the_client_passes_options_and_returns_states(tmp_path: Path) -> None:
-    with night(tmp_path / "l.db") as here, closing(Server(Api(here.app), "127.0.0.1", 0, only=True)) as server:
+    with night(tmp_path / "l.db") as here, closing(AsgiServer(Api(here.app), "127.0.0.1", 0, only=True)) as server:
         here.app.handler("index")(lambda context, payload: None)
         with Client(server.address, here.token("ada")) as client:
             first = client.enqueue("index", 1, key=1, if_pending="keep")

@@ -95,5 +95,5 @@ def test_every_change_is_indexed(request: pytest.FixtureRequest, tmp_path: Path,
             assert conn.execute(sa.text("SELECT * FROM item WHERE indexed <> version")).all() == []
             runs = conn.scalar(sa.text(f"SELECT count(*) FROM {schema}attempt WHERE outcome = 'delivered'"))
             assert 0 < runs < conn.scalar(sa.text("SELECT sum(version) FROM item"))
-        assert not app.operations.dead().items
+        assert not app.operations.dead_letters().items
         assert app.operations.verify().problems == ()

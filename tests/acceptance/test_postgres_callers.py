@@ -1,4 +1,4 @@
-"""Connections that cannot be used, peculiar ones that can, what goes over the wire, and ``ctx.close_in``."""
+"""Connections that cannot be used, peculiar ones that can, what goes over the wire, and ``ctx.complete_in``."""
 
 from __future__ import annotations
 
@@ -259,9 +259,9 @@ def handler_in(url: str, way: str, after: Any) -> Any:
     async def work(context: Context) -> None:
         async with calling(url, way) as caller:
             if caller.waits:
-                await context.close_in_async(caller.conn)
+                await context.complete_in_async(caller.conn)
             else:
-                context.close_in(caller.conn)
+                context.complete_in(caller.conn)
             try:
                 after(context)
             except BaseException:

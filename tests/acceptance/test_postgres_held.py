@@ -14,9 +14,9 @@ from tests.services.proxy import Proxy
 
 from redrive import Redrive
 from redrive.app import JobSpec
-from redrive.domain.delivery import Closed, Closing, Lease
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease
 from redrive.domain.outcome import DELIVERED, OutcomeKind
-from redrive.domain.ports import Claimed, Wants
+from redrive.domain.ports import ClaimResult, LaneDemand
 from redrive.errors import LedgerUnavailable
 from redrive.ledger.postgres.ledger import PostgresLedger
 from redrive.worker.settings import WorkerSettings
@@ -41,11 +41,11 @@ def ledger_of(app: Redrive) -> PostgresLedger:
 async def leased(app: Redrive, count: int) -> tuple[int, list[Lease]]:
     app.enqueue_many([JobSpec("job", n, key=n) for n in range(count)])
     worker = await app.ledger.register_worker("wrk_test", JOB)
-    return worker, (await app.ledger.claim(worker, JOB, Wants(count), LEASE_US)).leases
+    return worker, (await app.ledger.claim(worker, JOB, LaneDemand(count), LEASE_US)).leases
 
 
-def closing(x: Lease) -> Closing:
-    return Closing(x.seq, x.fence, x.generation, x.attempt, x.started_at, x.deferrals, DELIVERED, 0.0, 1)
+def closing(x: Lease) -> AttemptCompletion:
+    return AttemptCompletion(x.seq, x.fence, x.generation, x.attempt, x.started_at, x.deferrals, DELIVERED, 0.0, 1)
 
 
 def hold(conn: psycopg.Connection[Any], seq: int) -> None:
@@ -80,10 +80,14 @@ def test_a_row_that_is_held_keeps_no_other_outcome_from_being_stored(database: s
             worker, leases = await leased(app, 3)
             hold(other, leases[1].seq)
             closings = [closing(lease) for lease in leases]
-            assert await app.ledger.close_attempts(worker, closings) == [Closed.APPLIED, Closed.LATER, Closed.APPLIED]
+            assert await app.ledger.close_attempts(worker, closings) == [
+                CompletionStatus.APPLIED,
+                CompletionStatus.LATER,
+                CompletionStatus.APPLIED,
+            ]
             other.rollback()
-            assert await app.ledger.close_attempts(worker, closings[1:2]) == [Closed.APPLIED]
-            assert await app.ledger.close_attempts(worker, closings[1:2]) == [Closed.ALREADY]
+            assert await app.ledger.close_attempts(worker, closings[1:2]) == [CompletionStatus.APPLIED]
+            assert await app.ledger.close_attempts(worker, closings[1:2]) == [CompletionStatus.ALREADY]
 
         asyncio.run(main())
 
@@ -103,7 +107,7 @@ def test_work_beside_a_long_transaction_of_a_handler_runs_once(database: str) ->
         @app.handler("long")
         def long(context: Any, payload: Any) -> None:
             with psycopg.connect(database) as conn:
-                context.close_in(conn)
+                context.complete_in(conn)
                 time.sleep(3)
 
         app.enqueue("long", key=1)
@@ -121,8 +125,8 @@ def test_two_closings_of_one_delivery_in_one_batch_are_both_judged(database: str
             worker, (lease,) = await leased(app, 1)
             unknown = closing(lease)._replace(outcome=DELIVERED.__class__(OutcomeKind.UNKNOWN, DELIVERED.category))
             results = await app.ledger.close_attempts(worker, [unknown, closing(lease)])
-            assert results[0] is Closed.APPLIED
-            assert results[1] is not Closed.APPLIED
+            assert results[0] is CompletionStatus.APPLIED
+            assert results[1] is not CompletionStatus.APPLIED
             assert app.operations.search().items[0].last_category == DELIVERED.category
 
         asyncio.run(main())
@@ -139,7 +143,7 @@ def test_an_adopted_lease_lasts_as_long_as_the_worker_believes(database: str) ->
                 worker = await app.ledger.register_worker("wrk_test", JOB)
                 cut = proxy.cut_after("reserve_2")
                 before = await app.ledger.now()
-                (lease,) = (await app.ledger.claim(worker, JOB, Wants(5), LEASE_US)).leases
+                (lease,) = (await app.ledger.claim(worker, JOB, LaneDemand(5), LEASE_US)).leases
                 cut.wait()
                 assert lease.attempt == 1
                 assert lease.leased_until >= before + LEASE_US
@@ -161,8 +165,10 @@ def test_an_idle_connection_that_died_costs_nothing(database: str, monkeypatch: 
                     "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
                     " WHERE datname = current_database() AND pid <> pg_backend_pid()"
                 )
-            assert (await app.ledger.claim(worker, JOB, Wants(5), LEASE_US)).leases == []
-            assert set(await app.ledger.close_attempts(worker, [closing(x) for x in leases])) == {Closed.APPLIED}
+            assert (await app.ledger.claim(worker, JOB, LaneDemand(5), LEASE_US)).leases == []
+            assert set(await app.ledger.close_attempts(worker, [closing(x) for x in leases])) == {
+                CompletionStatus.APPLIED
+            }
             assert (await asyncio.to_thread(app.ledger.extend_sync, worker, [], LEASE_US)).lost == set()
 
         asyncio.run(main())
@@ -182,9 +188,9 @@ def test_a_claim_whose_wait_is_cancelled_with_the_whole_loop_is_given_back(
             claim = ledger.claim
             asked = asyncio.Event()
 
-            async def noticed(*arguments: Any, **rest: Any) -> Claimed:
+            async def noticed(*arguments: Any, **rest: Any) -> ClaimResult:
                 asked.set()
-                claimed: Claimed = await claim(*arguments, **rest)
+                claimed: ClaimResult = await claim(*arguments, **rest)
                 return claimed
 
             ledger.claim = noticed

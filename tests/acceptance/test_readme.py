@@ -19,7 +19,7 @@ import pytest
 from tests.acceptance.pages import examples
 
 from redrive.receiver import verify
-from redrive.testing.inbox import Inbox
+from redrive.testing.inbox import SandboxReceiver
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text()
@@ -145,8 +145,8 @@ def test_the_webhook_example_runs_unchanged_and_repeatedly(tmp_path: Path, envir
 
 def test_a_rejected_webhook_is_replayed(tmp_path: Path, environ: dict[str, str]) -> None:
     (replay,) = blocks("Replay dead letters", "sh")
-    with closing(Inbox()) as inbox:
-        inbox.answer(404)
+    with closing(SandboxReceiver()) as inbox:
+        inbox.queue_response(404)
         environ["WEBHOOK_SECRET"] = inbox.secret
         (tmp_path / "redrive.toml").write_text(
             f'allowed_private = ["127.0.0.0/8"]\nallowed_ports = [{inbox.port}]\nallow_http = true\n'

@@ -19,7 +19,7 @@ import pytest
 from tests.services.process_table import alive
 
 from redrive.testing.receiver import Receiver, read_log
-from redrive.testing.script import Plan
+from redrive.testing.script import ResponseScript
 from redrive.webhooks.signing import Signer, generate_secret
 
 SECRET = generate_secret()
@@ -126,12 +126,12 @@ def test_signatures_are_judged(tmp_path: Path) -> None:
 
 def test_shares_are_of_deliveries_and_stable() -> None:
     script = {"/": {"share": {"0.3": [{"status": 500}, {"status": 200}], "0.2": [{"close": True}]}}}
-    plan = Plan(script)
+    plan = ResponseScript(script)
     first = [json.dumps(plan.answer("/", f"dlv_{i}", 1)) for i in range(4000)]
     counts = Counter(first)
     assert abs(counts['{"status": 500}'] / 4000 - 0.3) < 0.03
     assert abs(counts['{"close": true}'] / 4000 - 0.2) < 0.03
-    assert first == [json.dumps(Plan(script).answer("/", f"dlv_{i}", 1)) for i in range(4000)]
+    assert first == [json.dumps(ResponseScript(script).answer("/", f"dlv_{i}", 1)) for i in range(4000)]
     chosen = f"dlv_{first.index(json.dumps({'status': 500}))}"
     assert [plan.answer("/", chosen, n)["status"] for n in (1, 2, 3)] == [500, 200, 200]
 
@@ -153,7 +153,7 @@ def test_shares_are_of_deliveries_and_stable() -> None:
 )
 def test_a_script_that_cannot_work_is_refused(entry: dict[str, Any]) -> None:
     with pytest.raises(ValueError, match="/hook"):
-        Plan({"/hook": entry})
+        ResponseScript({"/hook": entry})
 
 
 def test_started_again_it_goes_on_counting_after_an_unfinished_line(tmp_path: Path) -> None:

@@ -154,7 +154,7 @@ def test_an_answer_that_was_lost_after_the_effect_leaves_one_effect_over_a_redri
     def act(headers: dict[str, str], body: bytes) -> Mapping[str, str]:
         message = verify(secret, headers, body)
         with engine.begin() as connection:
-            first = inbox.first(connection, message.id)
+            first = inbox.record_if_new(connection, message.id)
             if first:
                 connection.execute(text("INSERT INTO payment VALUES (:amount)"), message.json())
         return {} if first else DUPLICATE

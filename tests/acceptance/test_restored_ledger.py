@@ -18,22 +18,22 @@ from tests.acceptance.failover_rig import Rewindable, rewindable
 from tests.contract.harness import DELIVERED, PERMANENT, RETRYABLE
 
 from redrive import Policy, Redrive
-from redrive.domain.delivery import Closed, Closing, Lease
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import INTERRUPTED
-from redrive.domain.ports import Unregistered, Wants
+from redrive.domain.ports import LaneDemand, Unregistered
 from redrive.domain.results import JobProgress, encode_result
 from redrive.errors import Conflict, LedgerVersion
-from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
+from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.recovery import bulk
 from redrive.recovery.preview import Selection
 from redrive.runtime.job_control import LedgerJobControl
-from redrive.runtime.job_ledger import Effects
-from redrive.runtime.job_process import _WorkersLease
+from redrive.runtime.job_ledger import JobLedger
+from redrive.runtime.job_process import _ChildLeaseGuard
 from redrive.worker.heartbeat import Heartbeat
 from redrive.worker.settings import WorkerSettings
-from redrive.worker.slot import Running
+from redrive.worker.slot import RunningAttempt
 
 ROUTES = [("job", 1)]
 LEASE_US = 600_000_000
@@ -53,7 +53,7 @@ def contents(app: Redrive) -> dict[str, list[tuple[Any, ...]]]:
 
 def claim(app: Redrive, worker: int, key: str, lease_us: int = LEASE_US) -> Lease:
     app.enqueue("job", key=key, policy=Policy(), allow_unknown=True)
-    (lease,) = asyncio.run(app.ledger.claim(worker, ROUTES, Wants(1), lease_us)).leases
+    (lease,) = asyncio.run(app.ledger.claim(worker, ROUTES, LaneDemand(1), lease_us)).leases
     return lease
 
 
@@ -90,12 +90,12 @@ class Reissued:
         cancelling = claim(app, self.worker, "cancelling")
         app.operations.cancel(to_text("dlv", cancelling.delivery_id), reason="test")
         retrying = claim(app, self.worker, "retrying")
-        self.close([Closing.of(retrying, replace(RETRYABLE, retry_after_us=LEASE_US), 0.5, 1)])
+        self.close([AttemptCompletion.of(retrying, replace(RETRYABLE, retry_after_us=LEASE_US), 0.5, 1)])
         app.enqueue("job", key="waiting", delay="1h", policy=Policy(), allow_unknown=True)
         for stale, lease in zip(self.stale, (self.running, cancelling, retrying), strict=False):
             assert (stale.seq, stale.fence) == (lease.seq, lease.fence)
 
-    def close(self, closings: list[Closing]) -> list[Closed]:
+    def close(self, closings: list[AttemptCompletion]) -> list[CompletionStatus]:
         return asyncio.run(self.app.ledger.close_attempts(self.worker, closings))
 
 
@@ -119,23 +119,23 @@ OUTCOMES = {
 @pytest.mark.parametrize("outcome", OUTCOMES)
 def test_outcome_of_a_lost_lease_changes_nothing(reissued: Reissued, outcome: str) -> None:
     before = contents(reissued.app)
-    closings = [Closing.of(lease, OUTCOMES[outcome], 0.5, 1) for lease in reissued.stale]
+    closings = [AttemptCompletion.of(lease, OUTCOMES[outcome], 0.5, 1) for lease in reissued.stale]
     results = [reissued.close([closing])[0] for closing in closings]
     assert reissued.close(closings) == results
     assert contents(reissued.app) == before
-    assert results == [Closed.UNKNOWN_LEASE] * 4 + [Closed.MISSING]
+    assert results == [CompletionStatus.UNKNOWN_LEASE] * 4 + [CompletionStatus.MISSING]
 
 
 @pytest.mark.promise("unknown-lease")
 def test_heartbeat_does_not_extend_a_lost_lease(reissued: Reissued) -> None:
     before = contents(reissued.app)
-    held = [Running(lease, 0.0) for lease in reissued.stale]
+    held = [RunningAttempt(lease, 0.0) for lease in reissued.stale]
     extend = partial(reissued.app.ledger.extend_sync, reissued.worker, lease_us=2 * LEASE_US)
     Heartbeat(extend, lambda: held, 30.0).beat()
     assert [entry.lost for entry in held] == [True] * 5
     assert contents(reissued.app) == before
 
-    stale, current = Running(reissued.stale[0], 0.0), Running(reissued.running, 0.0)
+    stale, current = RunningAttempt(reissued.stale[0], 0.0), RunningAttempt(reissued.running, 0.0)
     Heartbeat(extend, lambda: [current, stale], 30.0).beat()
     assert (stale.holds(), current.holds()) == (False, True)
 
@@ -143,10 +143,10 @@ def test_heartbeat_does_not_extend_a_lost_lease(reissued: Reissued) -> None:
 @pytest.mark.promise("unknown-lease")
 def test_close_in_refuses_a_lost_lease(reissued: Reissued) -> None:
     app, before = reissued.app, contents(reissued.app)
-    effects = Effects(lambda: app.ledger, lambda: 0.5)
+    effects = JobLedger(lambda: app.ledger, lambda: 0.5)
     for lease in reissued.stale:
         with transaction(app.url) as connection:
-            assert effects.close_in(connection, lease, DELIVERED) is not Closed.APPLIED
+            assert effects.complete_in(connection, lease, DELIVERED) is not CompletionStatus.APPLIED
         assert not asyncio.run(effects.was_closed(lease))
     assert contents(app) == before
 
@@ -168,7 +168,7 @@ def test_cancelling_a_job_does_not_cancel_the_earlier_holder_of_its_number(reiss
 
 @pytest.mark.promise("unknown-lease")
 def test_isolated_job_knows_that_its_lease_is_lost(reissued: Reissued) -> None:
-    guards = [_WorkersLease(reissued.app, lease) for lease in (reissued.stale[0], reissued.running)]
+    guards = [_ChildLeaseGuard(reissued.app, lease) for lease in (reissued.stale[0], reissued.running)]
     for guard in guards:
         guard.start()
     assert [guard.holds() for guard in guards] == [False, True]
@@ -185,7 +185,7 @@ def test_worker_cannot_act_as_the_new_holder_of_its_number(ledger: Rewindable) -
         before = contents(app), rows(app, "SELECT * FROM @worker")
         for without in ([], [("job", "slow")]):
             with pytest.raises(Unregistered):
-                asyncio.run(app.ledger.claim(lost, ROUTES, Wants(1), LEASE_US, without=without))
+                asyncio.run(app.ledger.claim(lost, ROUTES, LaneDemand(1), LEASE_US, without=without))
         with pytest.raises(Unregistered):
             app.ledger.extend_sync(lost, [], LEASE_US)
         asyncio.run(app.ledger.retire_worker(lost))
@@ -296,19 +296,21 @@ def test_a_preview_from_before_a_restore_changes_no_other_dead_letter(ledger: Re
         worker = asyncio.run(app.ledger.register_worker("wrk_1", ROUTES))
 
         def dead_letter(key: str) -> None:
-            asyncio.run(app.ledger.close_attempts(worker, [Closing.of(claim(app, worker, key), PERMANENT, 0.5, 1)]))
+            asyncio.run(
+                app.ledger.close_attempts(worker, [AttemptCompletion.of(claim(app, worker, key), PERMANENT, 0.5, 1)])
+            )
 
         ledger.mark()
         dead_letter("lost")
-        selection = Selection(DeadFilter(handler="job"))
-        survey, seen = app.plans.look(selection), app.letters.look(selection)
+        selection = Selection(DeadLetterFilter(handler="job"))
+        survey, seen = app.plans.preview(selection), app.dead_letters.preview(selection)
         ledger.rewind()
         dead_letter("new")
-        assert app.letters.look(selection).numbers == seen.numbers
-        assert app.letters.discard(selection, reason="test", seen=seen) == 0
+        assert app.dead_letters.preview(selection).numbers == seen.numbers
+        assert app.dead_letters.discard(selection, reason="test", seen=seen) == 0
         with pytest.raises(Conflict):
             app.plans.create(selection, reason="test", seen=survey, start=True)
-        assert app.releases.going_out() == []
+        assert app.releases.list_running() == []
 
 
 @pytest.mark.parametrize("by", ["filter", "id"])

@@ -18,9 +18,9 @@ from tests.services.nginx import EXAMPLES, Deployment, behind_nginx
 from redrive import Redrive
 from redrive.api import Api
 from redrive.cli.commands.worker import child_arguments
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.client import Client
-from redrive.console.server import Server
+from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.errors import PayloadTooLarge
 
@@ -118,7 +118,7 @@ def test_the_log_contains_no_sign_in_link(site: Deployment) -> None:
 
 def test_server_options_are_not_passed_to_isolated_workers() -> None:
     flags = {"console": "off", "public_url": "/redrive", "trusted_proxies": ["127.0.0.2"], "sign_in_link": False}
-    assert child_arguments(Session(flags), False) == child_arguments(Session({}), False)
+    assert child_arguments(CliSession(flags), False) == child_arguments(CliSession({}), False)
 
 
 @pytest.mark.parametrize(("size", "accepted"), [(8_000, True), (MIB, True), (MIB + 1, False)])
@@ -138,13 +138,13 @@ def test_a_remote_correction_is_limited_by_max_payload(tmp_path: Path) -> None:
         here.destination("crm")
         (dead,) = here.publish()
         here.work(INVALID)
-        server = Server(Api(here.app), "127.0.0.1", 0, only=True)
+        server = AsgiServer(Api(here.app), "127.0.0.1", 0, only=True)
         try:
             with Client(server.address, here.token("ada")) as remote:
                 with pytest.raises(PayloadTooLarge):
-                    remote.letters.correct(dead, json.dumps("x" * MIB).encode(), reason="too large")
+                    remote.dead_letters.correct(dead, json.dumps("x" * MIB).encode(), reason="too large")
                 payload = json.dumps("x" * 50_000).encode()
-                corrected = remote.letters.correct(dead, payload, reason="was truncated")
+                corrected = remote.dead_letters.correct(dead, payload, reason="was truncated")
                 assert remote.operations.payload(corrected)[1] == payload
         finally:
             server.close()

@@ -27,16 +27,16 @@ from tests.acceptance.engine_support import (
 )
 
 from redrive import Context, Permanent, Policy, Retry, Unknown
-from redrive.domain.delivery import Closing, Lease
+from redrive.domain.delivery import AttemptCompletion, Lease
 from redrive.domain.outcome import DELIVERED, INTERRUPTED, OWN_FAULT, Outcome
 from redrive.domain.policy import OnUnknown
 from redrive.domain.ports import LeaseGuard
 from redrive.errors import LedgerBusy
-from redrive.webhooks.catalog import Compiled
-from redrive.webhooks.handler import Sent
+from redrive.webhooks.catalog import CompiledDestination
+from redrive.webhooks.handler import UnconfirmedDelivery
 from redrive.webhooks.secrets import SecretUnavailable
 from redrive.webhooks.sender import Timeouts
-from redrive.worker.closer import Closer
+from redrive.worker.closer import OutcomeWriter
 from redrive.worker.engine import Worker
 from redrive.worker.heartbeat import lease_clock
 from redrive.worker.jobs import JobHandler
@@ -109,15 +109,15 @@ def test_the_closer_says_what_it_keeps_and_when_it_has_caught_up() -> None:
         def __init__(self) -> None:
             self.commit = asyncio.Event()
 
-        async def close_attempts(self, worker: int, closings: list[Closing]) -> list[Any]:
+        async def close_attempts(self, worker: int, closings: list[AttemptCompletion]) -> list[Any]:
             await self.commit.wait()
             return []
 
     async def main() -> None:
         ledger: Any = Ledger()
-        closer = Closer(ledger, 1, lambda: None)
+        closer = OutcomeWriter(ledger, 1, lambda: None)
         running = asyncio.create_task(closer.run())
-        closer.add(Closing(7, 3, 0, 1, 0, 0, DELIVERED, 0.0, 1))
+        closer.add(AttemptCompletion(7, 3, 0, 1, 0, 0, DELIVERED, 0.0, 1))
         caught_up = asyncio.create_task(closer.caught_up())
         for _ in range(5):
             await asyncio.sleep(0)
@@ -134,10 +134,10 @@ def test_the_closer_says_what_it_keeps_and_when_it_has_caught_up() -> None:
 
 
 def test_a_closer_that_dies_stops_the_worker_with_its_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def broken(self: Closer, batch: list[Closing]) -> None:
+    async def broken(self: OutcomeWriter, batch: list[AttemptCompletion]) -> None:
         raise ZeroDivisionError
 
-    monkeypatch.setattr(Closer, "_close", broken)
+    monkeypatch.setattr(OutcomeWriter, "_close", broken)
     with make(tmp_path) as app:
 
         @app.handler("job")
@@ -259,18 +259,18 @@ def test_a_secret_that_is_missing_is_found_before_anybody_is_asked(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asked: list[int] = []
-    ready = Compiled.ready
+    ready = CompiledDestination.ready
 
-    def gone(self: Compiled, now_us: int) -> Any:
+    def gone(self: CompiledDestination, now_us: int) -> Any:
         if receiver.got:
             raise SecretUnavailable("gone")
         return ready(self, now_us)
 
-    monkeypatch.setattr(Compiled, "ready", gone)
+    monkeypatch.setattr(CompiledDestination, "ready", gone)
     with rig(tmp_path, lambda got, number: 502) as (app, receiver):
 
         @app.confirm("ask")
-        async def ask(sent: Sent) -> bool | None:
+        async def ask(sent: UnconfirmedDelivery) -> bool | None:
             asked.append(sent.attempt)
             return False
 
@@ -290,18 +290,18 @@ def test_a_secret_that_goes_missing_after_somebody_was_asked_is_charged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asked: list[int] = []
-    ready = Compiled.ready
+    ready = CompiledDestination.ready
 
-    def gone(self: Compiled, now_us: int) -> Any:
+    def gone(self: CompiledDestination, now_us: int) -> Any:
         if asked:
             raise SecretUnavailable("gone")
         return ready(self, now_us)
 
-    monkeypatch.setattr(Compiled, "ready", gone)
+    monkeypatch.setattr(CompiledDestination, "ready", gone)
     with rig(tmp_path, lambda got, number: 502) as (app, receiver):
 
         @app.confirm("ask")
-        async def ask(sent: Sent) -> bool | None:
+        async def ask(sent: UnconfirmedDelivery) -> bool | None:
             asked.append(sent.attempt)
             return False
 
@@ -380,7 +380,7 @@ def test_a_webhooks_confirm_function_is_bounded_by_the_total_time(tmp_path: Path
     with rig(tmp_path, lambda got, number: 502) as (app, receiver):
 
         @app.confirm("ask")
-        async def ask(sent: Sent) -> bool | None:
+        async def ask(sent: UnconfirmedDelivery) -> bool | None:
             await asyncio.sleep(60)
             return True
 
@@ -447,7 +447,7 @@ def test_a_confirm_that_rules_the_effect_out_leaves_nothing_ambiguous(tmp_path: 
 
         app.enqueue("job", key=1)
         drain(app)
-        (letter,) = app.operations.dead().items
+        (letter,) = app.operations.dead_letters().items
         assert (letter.cause, letter.ambiguous) == ("attempts_exhausted", False)
         assert_verified(app)
 

@@ -10,7 +10,7 @@ import sqlalchemy as sa
 
 from redrive import Context, Permanent, Redrive, Retry
 from redrive.domain.policy import JOBS
-from redrive.testing import Sandbox, WorkDied
+from redrive.testing import Sandbox, UnexpectedDeadLetters
 
 pytest_plugins = ["pytester"]
 
@@ -47,7 +47,7 @@ def test_work_runs_when_the_test_says_so_and_retries_come_at_their_time() -> Non
         assert sandbox.assert_enqueued("welcome", times=1).view.disposition == "delivered"
     assert app.url == "postgresql://nobody@127.0.0.1:1/nowhere"
     with Sandbox(app) as sandbox:
-        assert sandbox.work() == []
+        assert sandbox.deliveries() == []
 
 
 @pytest.mark.promise("sandbox-runs-the-engine")
@@ -68,13 +68,13 @@ def test_what_dies_fails_the_test_with_the_handlers_own_exception() -> None:
     app, calls = application()
     with Sandbox(app) as sandbox:
         app.enqueue("welcome", {"wrong": 1}, key=1)
-        with pytest.raises(WorkDied, match=r"welcome dlv_\w+: attempts_exhausted") as died:
+        with pytest.raises(UnexpectedDeadLetters, match=r"welcome dlv_\w+: attempts_exhausted") as died:
             sandbox.drain()
         assert isinstance(died.value.__cause__, KeyError)
         assert len(calls) == JOBS.max_attempts
         app.enqueue("welcome", {"closed": 1}, key=2)
         sandbox.drain(may_die=True)
-        assert [letter.cause for letter in sandbox.dead()] == ["permanent", "attempts_exhausted"]
+        assert [letter.cause for letter in sandbox.dead_letters()] == ["permanent", "attempts_exhausted"]
         sandbox.drain()  # what was dead before fails nothing
 
 
@@ -104,7 +104,7 @@ def test_a_transaction_that_is_open_shows_its_own_work(kind: str, request: pytes
             with connection.begin():
                 app.enqueue("welcome", {"name": "Ada"}, key=1, connection=connection)
                 sandbox.assert_enqueued("welcome", {"name": "Ada"}, connection=connection)
-                assert sandbox.work() == []
+                assert sandbox.deliveries() == []
             sandbox.drain()
         assert len(calls) == 3
     # The next test finds nothing of this one.
@@ -121,8 +121,8 @@ def test_an_inbox_gets_signed_webhooks_and_answers_as_told() -> None:
     app, _ = application()
     with Sandbox(app) as sandbox:
         orders, everything = sandbox.inbox("order.*"), sandbox.inbox()
-        orders.answer(503, times=2)
-        orders.answer(200, body=b"thanks")
+        orders.queue_response(503, times=2)
+        orders.queue_response(200, body=b"thanks")
         app.publish("order.paid", {"total": 42}, event_id="A-1")
         app.publish("user.left", {}, event_id="B-1")
         sandbox.drain()

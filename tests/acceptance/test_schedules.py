@@ -18,7 +18,7 @@ from tests.wording import mentions
 from redrive import ConfigError, Context, Redrive
 from redrive.api.application import Api, beside
 from redrive.console import Console
-from redrive.console.server import Server
+from redrive.console.server import AsgiServer
 from redrive.scheduling.definition import parse_schedules
 from redrive.testing import Sandbox
 from redrive.testing.clock import Clock
@@ -154,7 +154,7 @@ def test_the_page_s_call_over_http_asks_for_one_run_however_often(tmp_path: Path
     with Redrive(f"sqlite:///{tmp_path}/r.db") as app:
         app.schedule("report", cron="@daily")(lambda context, job: ran.append(job["due"]))
         app.init()
-        server = Server(beside(Api(app), Console(app)), "127.0.0.1", 0, only=True)
+        server = AsgiServer(beside(Api(app), Console(app)), "127.0.0.1", 0, only=True)
         try:
             script = re.sub(r"^\$ ", "", block, flags=re.MULTILINE).replace("http://127.0.0.1:8787", server.address)
             script = f'redrive() {{ {shlex.join(command())} "$@"; }}\n{script}\n{script}'

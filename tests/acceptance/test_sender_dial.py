@@ -14,7 +14,6 @@ from tests.acceptance.scripted_server import OK, Deaf, Fin, ReadRequest, Rst, Sc
 from tests.acceptance.sender_rig import (
     LATE_S,
     SHORT,
-    Failure,
     Fault,
     Names,
     Phase,
@@ -22,6 +21,7 @@ from tests.acceptance.sender_rig import (
     Response,
     Sender,
     Timeouts,
+    TransportFailure,
     allow,
     both_loops,
     closed_port,
@@ -59,7 +59,7 @@ SERVE = [ReadRequest(), Send(OK)]
 def test_o07_a_name_that_does_not_resolve_is_unsent(run, answer, fault, detail):
     names = Names(a_example=answer)
     seen = run(one(request(endpoint(80, "a.example"), timeouts=SHORT), resolver=names))
-    assert seen == Failure(Phase.DNS, fault, False, detail)
+    assert seen == TransportFailure(Phase.DNS, fault, False, detail)
     assert names.asked == ["a.example."]
 
 
@@ -84,7 +84,7 @@ def test_one_silent_name_does_not_hold_up_another(run):
             seen = await sender.send(request(endpoint(server.port, "a.example"), timeouts=SHORT, fresh=True))
             assert isinstance(seen, Response)
         for seen in await asyncio.gather(*hole):
-            assert seen == Failure(Phase.DNS, Fault.TIMEOUT, False, "dns")
+            assert seen == TransportFailure(Phase.DNS, Fault.TIMEOUT, False, "dns")
         assert sender.connections == 0
         silent.set()
         await sender.close()
@@ -118,7 +118,7 @@ def test_o67_a_literal_is_judged_by_what_it_means(host):
 
     with ScriptedServer(SERVE) as server:
         seen = asyncio.run(one(request(endpoint(server.port, host, guard=guard))))
-    assert seen == Failure(Phase.GUARD, Fault.FORBIDDEN, False, "no")
+    assert seen == TransportFailure(Phase.GUARD, Fault.FORBIDDEN, False, "no")
     assert str(judged[0]) in ("127.0.0.1", "::1", "::ffff:7f00:1")
     assert server.connections == 0
 
@@ -131,7 +131,7 @@ def test_o68_any_forbidden_address_rejects_the_host(answer):
     with ScriptedServer(SERVE) as server:
         asked = request(endpoint(server.port, "a.example", guard=no_loopback))
         seen = asyncio.run(one(asked, resolver=Names(a_example=answer)))
-    assert seen == Failure(Phase.GUARD, Fault.FORBIDDEN, False, "loopback")
+    assert seen == TransportFailure(Phase.GUARD, Fault.FORBIDDEN, False, "loopback")
     assert server.connections == 0
 
 
@@ -140,14 +140,14 @@ def test_every_address_of_a_long_answer_is_judged():
     answer = [f"192.0.2.{n}" for n in range(1, 100)] + ["127.0.0.1"]
     asked = request(endpoint(80, "a.example", guard=no_loopback))
     seen = asyncio.run(one(asked, resolver=Names(a_example=answer)))
-    assert seen == Failure(Phase.GUARD, Fault.FORBIDDEN, False, "loopback")
+    assert seen == TransportFailure(Phase.GUARD, Fault.FORBIDDEN, False, "loopback")
 
 
 @pytest.mark.promise("guard-any-bad-rejects")
 def test_an_address_with_a_zone_is_forbidden():
     asked = request(endpoint(80, "a.example"))
     seen = asyncio.run(one(asked, resolver=Names(a_example=["fe80::1%1"])))
-    assert seen == Failure(Phase.GUARD, Fault.FORBIDDEN, False, "zone")
+    assert seen == TransportFailure(Phase.GUARD, Fault.FORBIDDEN, False, "zone")
 
 
 @pytest.mark.promise("guard-create-and-dial")
@@ -173,7 +173,7 @@ def test_the_judged_address_is_the_one_that_is_dialled():
 @both_loops
 def test_a_refused_connection_is_unsent(run):
     seen = run(one(request(endpoint(closed_port()))))
-    assert seen == Failure(Phase.CONNECT, Fault.REFUSED, False, "ECONNREFUSED")
+    assert seen == TransportFailure(Phase.CONNECT, Fault.REFUSED, False, "ECONNREFUSED")
 
 
 @both_loops
@@ -214,7 +214,7 @@ def test_a_silent_address_times_out_in_connect(run):
         started = time.monotonic()
         seen = run(one(request(endpoint(hole.port, "127.0.0.2"), timeouts=SHORT)))
         took = time.monotonic() - started
-    assert seen == Failure(Phase.CONNECT, Fault.TIMEOUT, False, "connect")
+    assert seen == TransportFailure(Phase.CONNECT, Fault.TIMEOUT, False, "connect")
     assert SHORT.connect - 0.01 <= took < SHORT.connect + LATE_S
 
 
@@ -254,7 +254,7 @@ def test_no_descriptor_left_is_our_own_fault(run):
             seen = await sender.send(asked)
         finally:
             resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
-        assert seen == Failure(Phase.CONNECT, Fault.OURS, False, "EMFILE")
+        assert seen == TransportFailure(Phase.CONNECT, Fault.OURS, False, "EMFILE")
         await sender.close()
 
     run(main())
@@ -311,7 +311,7 @@ def test_the_guard_judges_the_target_and_not_the_proxy():
     with ScriptedServer(SERVE) as proxy:
         at = endpoint(80, "a.example", guard=no_loopback, proxy=Proxy("127.0.0.1", proxy.port))
         seen = asyncio.run(one(request(at), resolver=Names(a_example=["127.0.0.1"])))
-    assert seen == Failure(Phase.GUARD, Fault.FORBIDDEN, False, "loopback")
+    assert seen == TransportFailure(Phase.GUARD, Fault.FORBIDDEN, False, "loopback")
     assert proxy.connections == 0
 
 
@@ -336,7 +336,7 @@ def test_what_a_proxy_answers_is_unsent(run, steps, fault, detail):
     with ScriptedServer([ReadRequest(), *steps]) as proxy:
         at = endpoint(80, "192.0.2.1", proxy=Proxy("127.0.0.1", proxy.port))
         seen = run(one(request(at, timeouts=SHORT)))
-    assert seen == Failure(Phase.PROXY, fault, False, detail)
+    assert seen == TransportFailure(Phase.PROXY, fault, False, detail)
     assert [one.split(b"\r\n")[0] for one in proxy.requests] == [b"CONNECT 192.0.2.1:80 HTTP/1.1"]
 
 
@@ -346,7 +346,7 @@ def test_an_unreachable_proxy_is_our_own_fault(run, host, detail):
     names = Names(missing_example=socket.gaierror(socket.EAI_NONAME, "x"))
     at = endpoint(80, "192.0.2.1", proxy=Proxy(host, closed_port()))
     seen = run(one(request(at, timeouts=SHORT), resolver=names))
-    assert seen == Failure(Phase.PROXY, Fault.OURS, False, detail)
+    assert seen == TransportFailure(Phase.PROXY, Fault.OURS, False, detail)
 
 
 @both_loops

@@ -25,11 +25,11 @@ from tests.acceptance.sender_rig import (
     BODY,
     LATE_S,
     SHORT,
-    Failure,
     Fault,
     Phase,
     Response,
     Timeouts,
+    TransportFailure,
     both_loops,
     endpoint,
     one,
@@ -37,7 +37,7 @@ from tests.acceptance.sender_rig import (
 )
 
 from redrive.webhooks.sender import Sender, dial
-from redrive.webhooks.sender.protocol import Connection
+from redrive.webhooks.sender.protocol import SenderConnection
 
 HEAD = b"HTTP/1.1 200 OK\r\n"
 
@@ -220,7 +220,7 @@ def test_without_a_head_a_written_request_is_unknown(run, steps, phase, fault, d
         started = time.monotonic()
         seen = run(one(request(endpoint(server.port), timeouts=SHORT)))
         took = time.monotonic() - started
-    assert isinstance(seen, Failure)
+    assert isinstance(seen, TransportFailure)
     assert (seen.phase, seen.fault, seen.sent) == (phase, fault, True)
     assert details is None or seen.detail in details
     assert len(server.requests) == count
@@ -240,7 +240,7 @@ def test_a_receiver_that_never_reads_ends_by_the_deadline(run):
         asked = request(endpoint(server.port), b"x" * 16_000_000, timeouts=Timeouts(first_byte=5.0, total=0.3))
         seen = run(one(asked))
         assert time.monotonic() - started < 0.3 + LATE_S
-    assert seen == Failure(Phase.SEND, Fault.TIMEOUT, True, "total")
+    assert seen == TransportFailure(Phase.SEND, Fault.TIMEOUT, True, "total")
 
 
 @both_loops
@@ -259,7 +259,7 @@ def test_an_end_around_the_write_is_told_apart_by_whether_it_was_called(run, ste
     calls: list[str] = []
     with ScriptedServer(steps) as server:
         seen = run(one(request(endpoint(server.port), b"x" * 500_000, on_send=lambda: calls.append("send"))))
-    assert isinstance(seen, Failure)
+    assert isinstance(seen, TransportFailure)
     assert seen.fault is Fault.LOST
     assert seen.sent == bool(calls)
     assert seen.phase is (Phase.SEND if calls else Phase.CONNECT)
@@ -275,7 +275,7 @@ def test_a_peer_that_speaks_before_the_request_is_never_written_to():
         real = dial.Dialler._secure
 
         async def slow(self, *args):  # type: ignore[no-untyped-def]
-            connection: Connection = await real(self, *args)
+            connection: SenderConnection = await real(self, *args)
             while connection.broken is None:
                 await asyncio.sleep(0)
             return connection
@@ -289,7 +289,7 @@ def test_a_peer_that_speaks_before_the_request_is_never_written_to():
     calls: list[str] = []
     with ScriptedServer([Send(banner)]) as server:
         seen = asyncio.run(main(server))
-    assert seen == Failure(Phase.CONNECT, Fault.MALFORMED, False, "unsolicited")
+    assert seen == TransportFailure(Phase.CONNECT, Fault.MALFORMED, False, "unsolicited")
     assert calls == []
     assert server.requests == []
 

@@ -19,12 +19,12 @@ from tests.acceptance.scripted_server import (
 )
 from tests.acceptance.sender_rig import (
     SHORT,
-    Failure,
     Fault,
     Phase,
     Response,
     Sender,
     Timeouts,
+    TransportFailure,
     allow,
     both_loops,
     endpoint,
@@ -105,7 +105,7 @@ def test_o63_an_end_that_races_with_the_write_is_unknown_and_not_sent_again(run,
         sender = Sender()
         assert isinstance(await sender.send(request(endpoint(server.port))), Response)
         seen = await sender.send(request(endpoint(server.port)))
-        assert isinstance(seen, Failure)
+        assert isinstance(seen, TransportFailure)
         assert (seen.phase, seen.fault, seen.sent) == (Phase.SEND, Fault.LOST, True)
         assert sender.connections == 0
         await sender.close()
@@ -130,7 +130,7 @@ def test_a_receiver_that_closes_after_each_answer_loses_one_request_at_most(run,
             nonlocal lost
             for _ in range(200 // at_once):
                 seen = await sender.send(request(endpoint(server.port)))
-                lost += isinstance(seen, Failure)
+                lost += isinstance(seen, TransportFailure)
 
         await asyncio.gather(*[some() for _ in range(at_once)])
         await sender.close()
@@ -323,9 +323,9 @@ def test_the_bounds_hold_and_waiting_counts_in_the_total(run):
                 break
             await asyncio.sleep(0.005)
         seen = await sender.send(request(at, timeouts=SHORT))
-        assert seen == Failure(Phase.CONNECT, Fault.TIMEOUT, False, "pool")
+        assert seen == TransportFailure(Phase.CONNECT, Fault.TIMEOUT, False, "pool")
         other = await sender.send(request(endpoint(server.port, "localhost"), timeouts=SHORT))
-        assert other == Failure(Phase.CONNECT, Fault.TIMEOUT, False, "pool")
+        assert other == TransportFailure(Phase.CONNECT, Fault.TIMEOUT, False, "pool")
         assert sender.connections == 2
         waiting = asyncio.create_task(sender.send(request(at, b"late", timeouts=long)))
         await asyncio.sleep(0)
@@ -450,9 +450,9 @@ def test_a_closed_sender_sends_nothing(run):
             await asyncio.sleep(0.005)
         await sender.close()
         for seen in await asyncio.gather(*tasks):
-            assert seen == Failure(Phase.SEND, Fault.LOST, True, "shutdown")
+            assert seen == TransportFailure(Phase.SEND, Fault.LOST, True, "shutdown")
         seen = await sender.send(request(endpoint(server.port)))
-        assert seen == Failure(Phase.CONNECT, Fault.OURS, False, "closed")
+        assert seen == TransportFailure(Phase.CONNECT, Fault.OURS, False, "closed")
         assert sender.connections == 0
 
     with ScriptedServer([ReadRequest()]) as server:
@@ -473,7 +473,7 @@ def test_closing_ends_those_who_wait_for_a_slot(run):
         await asyncio.sleep(0)
         await sender.close()
         assert (await busy).sent
-        assert await waiting == Failure(Phase.CONNECT, Fault.OURS, False, "closed")
+        assert await waiting == TransportFailure(Phase.CONNECT, Fault.OURS, False, "closed")
 
     with ScriptedServer([ReadRequest()]) as server:
         run(main())

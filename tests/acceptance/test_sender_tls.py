@@ -33,7 +33,6 @@ from tests.acceptance.scripted_server import (
 from tests.acceptance.sender_rig import (
     LATE_S,
     SHORT,
-    Failure,
     Fault,
     Names,
     Phase,
@@ -42,6 +41,7 @@ from tests.acceptance.sender_rig import (
     Sender,
     Timeouts,
     Tls,
+    TransportFailure,
     both_loops,
     endpoint,
     one,
@@ -207,7 +207,7 @@ def test_a_literal_address_is_verified_as_an_address(run, keys):
     with ScriptedServer(SERVE, tls=serving(keys.good)) as server:
         at = secure(server.port, "127.0.0.1", tls=Tls(ca_file=keys.ca.file))
         seen = run(one(request(at)))
-    assert seen == Failure(Phase.TLS, Fault.CERTIFICATE, False, "address_mismatch")
+    assert seen == TransportFailure(Phase.TLS, Fault.CERTIFICATE, False, "address_mismatch")
     assert server.requests == []
 
 
@@ -227,7 +227,7 @@ def test_a_certificate_that_cannot_be_believed_gets_nothing(run, keys, pair, aut
     with ScriptedServer(SERVE, tls=serving(getattr(keys, pair))) as server:
         at = secure(server.port, tls=Tls(ca_file=ca_file))
         seen = run(one(request(at), resolver=Names(**NAMES)))
-    assert isinstance(seen, Failure)
+    assert isinstance(seen, TransportFailure)
     assert (seen.phase, seen.fault, seen.sent) == (Phase.TLS, Fault.CERTIFICATE, False)
     assert seen.detail in details
     assert server.requests == []
@@ -254,7 +254,7 @@ def test_a_client_certificate_that_is_not_accepted_is_named(run, keys, pair, tls
     with ScriptedServer(SERVE, tls=serving(keys.good, clients=keys.ca.file, tls12=tls12)) as server:
         asked = request(secure(server.port, tls=tls), on_send=lambda: calls.append("x"))
         seen = run(one(asked, resolver=Names(**NAMES)))
-    assert isinstance(seen, Failure)
+    assert isinstance(seen, TransportFailure)
     assert seen.sent == bool(calls)
     assert seen.phase is (Phase.SEND if calls else Phase.TLS)
     if tls12:  # refused within the handshake
@@ -278,7 +278,7 @@ def test_a_handshake_without_an_answer_times_out(run, keys):
         for number in range(4):
             started = time.monotonic()
             seen = await sender.send(request(at, timeouts=Timeouts(tls=0.1)))
-            assert seen == Failure(Phase.TLS, Fault.TIMEOUT, False, "tls")
+            assert seen == TransportFailure(Phase.TLS, Fault.TIMEOUT, False, "tls")
             assert 0.09 <= time.monotonic() - started < 0.1 + LATE_S
             assert sender.connections == 0
             await asyncio.sleep(0.01)  # the transport closes in the loop's next turns
@@ -308,7 +308,7 @@ def test_a_peer_that_does_not_speak_tls_is_unsent(run, keys, steps, faults):
     with ScriptedServer(steps) as server:
         at = secure(server.port, tls=Tls(ca_file=keys.ca.file))
         seen = run(one(request(at, timeouts=SHORT), resolver=Names(**NAMES)))
-    assert isinstance(seen, Failure)
+    assert isinstance(seen, TransportFailure)
     assert not seen.sent
     # A reset may come before the first byte of the handshake.
     assert seen.phase is Phase.TLS or (seen.phase is Phase.CONNECT and seen.fault is Fault.LOST)
@@ -335,7 +335,7 @@ def test_unusable_key_material_is_our_own_fault(run, keys, tmp_path, broken):
     with ScriptedServer(SERVE, tls=serving(keys.good)) as server:
         at = secure(server.port, tls=Tls(keys.ca.file, cert, key))
         seen = run(one(request(at), resolver=Names(**NAMES)))
-    assert isinstance(seen, Failure)
+    assert isinstance(seen, TransportFailure)
     assert (seen.phase, seen.fault, seen.sent) == (Phase.TLS, Fault.OURS, False)
     named = "client_cert_file" if broken in ("encrypted", "mismatch") else "client_key_file"
     assert seen.detail.startswith(f"key_material_{named}_")
@@ -369,7 +369,7 @@ def test_a_host_without_authorities_sends_nothing_and_blames_nobody(keys, tmp_pa
     async def main() -> None:
         sender = Sender(resolver=Names(**NAMES))
         seen = await sender.send(request(secure(server.port)))
-        assert seen == Failure(Phase.TLS, Fault.OURS, False, "no_authorities")
+        assert seen == TransportFailure(Phase.TLS, Fault.OURS, False, "no_authorities")
         # Once they are installed nothing has to be restarted.
         if store == "missing":
             bundle.write_bytes(Path(keys.ca.file).read_bytes())
@@ -392,7 +392,7 @@ def test_an_unusable_authority_is_our_own_fault(tmp_path):
         if text is not None:
             path.write_text(text)
         seen = asyncio.run(one(request(secure(443, tls=Tls(ca_file=str(path)))), resolver=Names(**NAMES)))
-        assert isinstance(seen, Failure)
+        assert isinstance(seen, TransportFailure)
         assert (seen.phase, seen.fault, seen.sent) == (Phase.TLS, Fault.OURS, False)
 
 
@@ -404,7 +404,7 @@ def test_a_changed_file_is_read_again(keys, tmp_path):
         sender = Sender(resolver=Names(**NAMES))
         at = secure(server.port, tls=Tls(ca_file=str(path)))
         refused = await sender.send(request(at))
-        assert refused == Failure(Phase.TLS, Fault.CERTIFICATE, False, "unknown_issuer")
+        assert refused == TransportFailure(Phase.TLS, Fault.CERTIFICATE, False, "unknown_issuer")
         path.write_bytes(Path(keys.ca.file).read_bytes())
         os.utime(path, ns=(1, 1))
         assert isinstance(await sender.send(request(at)), Response)
@@ -445,7 +445,7 @@ def test_tls_through_a_proxy_verifies_the_target(run, keys):
         seen = run(one(request(secure(server.port, **terms)), resolver=Names(**NAMES)))
         assert isinstance(seen, Response)
         seen = run(one(request(secure(server.port, "b.example", **terms)), resolver=Names(b_example=["127.0.0.1"])))
-        assert seen == Failure(Phase.TLS, Fault.CERTIFICATE, False, "hostname_mismatch")
+        assert seen == TransportFailure(Phase.TLS, Fault.CERTIFICATE, False, "hostname_mismatch")
     assert len(server.requests) == 1
 
 

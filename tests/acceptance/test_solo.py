@@ -23,11 +23,11 @@ from tests.services.process_table import alive
 from redrive import Context, Policy, Redrive
 from redrive.app import JobSpec
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.queues.database import DatabaseMechanism
 from redrive.runtime.isolation import spec_of
 from redrive.worker.engine import Worker
-from redrive.worker.maintenance import Job, Maintenance
+from redrive.worker.maintenance import Maintenance, MaintenanceTask
 from redrive.worker.settings import WorkerSettings
 
 TASKS = """
@@ -98,7 +98,7 @@ def lost(shop: Shop) -> None:
 
     async def claim() -> None:
         worker = await shop.app.ledger.register_worker("wrk_gone", routes)
-        while (await shop.app.ledger.claim(worker, routes, Wants(100), 1)).leases:
+        while (await shop.app.ledger.claim(worker, routes, LaneDemand(100), 1)).leases:
             pass
 
     asyncio.run(claim())
@@ -127,7 +127,7 @@ def test_one_poison_among_two_hundred_costs_its_neighbours_an_attempt_each_at_mo
     lost = execute(shop.url, "SELECT number, worker FROM {s}attempt WHERE category = 'worker_lost'")
     with_it = {worker for number, worker in lost if number == 1}
     assert len(with_it) == 1, "only what was with the worker that it killed the first time"
-    (letter,) = shop.app.operations.dead().items
+    (letter,) = shop.app.operations.dead_letters().items
     assert (letter.cause, letter.attempts) == ("worker_lost", 3)
     poisoned = [process for n, process, _ in shop.calls() if n == 20]
     neighbours = [{m for m, process, attempt in shop.calls() if process == one} for one in poisoned]
@@ -314,7 +314,7 @@ def test_an_outcome_is_durable_before_the_next_suspect_can_take_it_down(tmp_path
 
     async def main() -> None:
         gone = await app.ledger.register_worker("wrk_gone", [("job", 1)])
-        assert len((await app.ledger.claim(gone, [("job", 1)], Wants(100), 1)).leases) == 4
+        assert len((await app.ledger.claim(gone, [("job", 1)], LaneDemand(100), 1)).leases) == 4
         worker = Worker(
             slow,
             DatabaseMechanism(slow),
@@ -326,7 +326,7 @@ def test_an_outcome_is_durable_before_the_next_suspect_can_take_it_down(tmp_path
             solo=True,
         )
         async with asyncio.timeout(DEADLINE_S):
-            reaping = Maintenance([Job("reaping", 0.05, worker.reap)], lambda: 0.5)
+            reaping = Maintenance([MaintenanceTask("reaping", 0.05, worker.reap)], lambda: 0.5)
             await worker.run(reaping, linger_s=1.0)
 
     asyncio.run(main())
@@ -498,7 +498,7 @@ def test_a_worker_whose_application_cannot_be_found_attempts_alone_what_must_be(
 
     async def claim() -> None:
         worker = await app.ledger.register_worker("wrk_gone", [("job", 1)])
-        assert len((await app.ledger.claim(worker, [("job", 1)], Wants(100), 1)).leases) == 5
+        assert len((await app.ledger.claim(worker, [("job", 1)], LaneDemand(100), 1)).leases) == 5
 
     asyncio.run(claim())
     app.enqueue_many([JobSpec("job", n, key=n) for n in range(5, 500)])  # enough to be at it all the time

@@ -19,8 +19,8 @@ from tests.services.threads import no_new_threads
 
 from redrive.errors import ConfigError
 from redrive.runtime import isolation as solo
-from redrive.runtime.isolation import USELESS, SoloChildren, spec_of
-from redrive.worker.exclusive import PAUSE_S, Quiet
+from redrive.runtime.isolation import USELESS, IsolatedProcessPool, spec_of
+from redrive.worker.exclusive import PAUSE_S, IdleBarrier
 
 HEAD = """
 import os, sys, time
@@ -51,22 +51,22 @@ def until(condition: Callable[[], bool | None]) -> None:
 class Rig:
     def __init__(self) -> None:
         self.script = STAYS
-        self.made: list[SoloChildren] = []
+        self.made: list[IsolatedProcessPool] = []
 
-    def __call__(self, most: int = 8, hello: bytes = b"") -> SoloChildren:
+    def __call__(self, most: int = 8, hello: bytes = b"") -> IsolatedProcessPool:
         def command(fd: int) -> list[str]:
             return [sys.executable, "-S", "-c", HEAD + self.script, str(fd)]
 
-        self.made.append(SoloChildren(command, most, hello=hello))
+        self.made.append(IsolatedProcessPool(command, most, hello=hello))
         return self.made[-1]
 
-    def ended(self, children: SoloChildren) -> None:
+    def ended(self, children: IsolatedProcessPool) -> None:
         until(lambda: all(child.ended for child in children._children))
 
-    def begun(self, children: SoloChildren) -> None:
+    def begun(self, children: IsolatedProcessPool) -> None:
         until(lambda: all(child.begun for child in children._children))
 
-    def working(self, children: SoloChildren) -> None:
+    def working(self, children: IsolatedProcessPool) -> None:
         until(lambda: all(child.worked for child in children._children))
 
 
@@ -162,7 +162,7 @@ def test_where_no_child_can_begin_the_worker_does_it_itself_and_tries_again_late
 
 @pytest.mark.promise("where-no-child-can-begin")
 def test_a_command_that_cannot_be_run_is_no_use_either(rig: Rig) -> None:
-    children = SoloChildren(lambda fd: ["/nonexistent/python"], 8)
+    children = IsolatedProcessPool(lambda fd: ["/nonexistent/python"], 8)
     assert [children.wanted() for _ in range(USELESS)] == [True] * (USELESS - 1) + [False]
 
 
@@ -316,7 +316,7 @@ def test_a_worker_cannot_be_begun_in_a_child(monkeypatch: pytest.MonkeyPatch) ->
 @pytest.mark.promise("gated-suspects-cost-little")
 def test_a_worker_that_found_nothing_to_attempt_alone_does_not_wait_for_quiet_at_once_again() -> None:
     now = 1000.0
-    quiet = Quiet(lambda: now)
+    quiet = IdleBarrier(lambda: now)
     assert quiet.begin(30.0)
     assert quiet.found(True)
     assert quiet.begin(30.0)

@@ -11,14 +11,14 @@ from tests.acceptance.console_rig import INVALID, Night, night
 from tests.contract.reads_support import BUSY, OK
 
 from redrive.api import Api
-from redrive.console.server import Server
+from redrive.console.server import AsgiServer
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Outcome
 
 
 @pytest.fixture(params=["database", "api"])
 def here(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Night]:
-    with night(tmp_path / "ledger.db") as made, closing(Server(Api(made.app), "127.0.0.1", 0, only=True)) as server:
+    with night(tmp_path / "ledger.db") as made, closing(AsgiServer(Api(made.app), "127.0.0.1", 0, only=True)) as server:
         monkeypatch.setenv("REDRIVE_ENVIRONMENT", "test")
         monkeypatch.setenv("REDRIVE_LEDGER", server.address if request.param == "api" else made.desk.url)
         monkeypatch.setenv("REDRIVE_TOKEN", made.token("ada"))

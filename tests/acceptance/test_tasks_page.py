@@ -21,7 +21,7 @@ def test_the_guide_runs(tmp_path, monkeypatch, capsys):
         box.assert_enqueued(send_invoice, {"invoice_id": shop["invoice_id"], "due": shop["due"]}, times=1)
         with pytest.raises(AssertionError):
             box.assert_enqueued(send_invoice, {"invoice_id": shop["invoice_id"], "due": date.min})
-        assert len(box.work(shop["charge"])) == 1
+        assert len(box.deliveries(shop["charge"])) == 1
         app.schedules.run("nightly-report")
         app.schedules.pause("nightly-report", reason="registered after the sandbox started")
         box.drain()

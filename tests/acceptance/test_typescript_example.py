@@ -14,7 +14,7 @@ from tests.acceptance.console_rig import night
 from tests.services.needs import required
 
 from redrive.api import Api
-from redrive.console.server import Server
+from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -57,7 +57,7 @@ def test_a_generated_client_passes_its_type_check_and_works(example: Path, tmp_p
     assert built.returncode == 0, built.stdout + built.stderr
     with night(tmp_path / "l.db") as here:
         here.destination("hooks", "default")
-        server = Server(Api(here.app), "127.0.0.1", 0, only=True)
+        server = AsgiServer(Api(here.app), "127.0.0.1", 0, only=True)
         token = here.token("shop", Role.OPERATOR)
         said = []
         for _ in range(2):

@@ -109,7 +109,7 @@ def test_malformed_signing_secret_is_rejected(hooks: Rig, tmp_path: Path, value:
     malformed = replace(destination.settings, secrets=(SigningSecret(ref),))
     for save in (
         lambda: app.destinations.add("erp", malformed),
-        lambda: app.destinations.change("crm", malformed),
+        lambda: app.destinations.update("crm", malformed),
         lambda: app.destinations.rotate_secret("crm", ref, overlap_us=HOUR),
     ):
         with pytest.raises(InvalidInput) as raised:

@@ -34,7 +34,7 @@ from tests.acceptance.engine_support import (
 
 from redrive import Policy
 from redrive.domain.policy import OnUnknown
-from redrive.webhooks.handler import Sent
+from redrive.webhooks.handler import UnconfirmedDelivery
 from redrive.webhooks.sender.request import Timeouts
 from redrive.webhooks.settings import DestinationSettings
 
@@ -326,11 +326,11 @@ def test_unknown_hold_is_a_dead_letter_after_one_request(tmp_path: Path) -> None
     "there", [True, False, 0, None, ValueError("no")], ids=["there", "not there", "0", "?", "raises"]
 )
 def test_unknown_confirm_asks_the_recipient_before_anything_is_sent_again(tmp_path: Path, there: Any) -> None:
-    asked: list[Sent] = []
+    asked: list[UnconfirmedDelivery] = []
     with rig(tmp_path, sequence(502, 200)) as (app, receiver):
 
         @app.confirm("ask")
-        async def ask(sent: Sent) -> bool | None:
+        async def ask(sent: UnconfirmedDelivery) -> bool | None:
             asked.append(sent)
             if isinstance(there, Exception):
                 raise there
@@ -347,7 +347,7 @@ def test_unknown_confirm_asks_the_recipient_before_anything_is_sent_again(tmp_pa
         assert tries(app, one) == [("unknown", "http_gateway"), *after]
         assert len(receiver.got) == requests
         first = asked[0]
-        assert first == Sent(
+        assert first == UnconfirmedDelivery(
             one, "order.paid", published.event_id, "default", "shop", made.destination_id, 0, 2, b'{"n":1}'
         )
         if there not in (True, False):
@@ -370,7 +370,7 @@ def test_a_confirm_function_that_is_not_here_defers_to_a_worker_that_has_it(tmp_
         with make(tmp_path, init=False, address_policy=opened(receiver.port)) as other:
 
             @other.confirm("elsewhere")
-            async def elsewhere(sent: Sent) -> bool | None:
+            async def elsewhere(sent: UnconfirmedDelivery) -> bool | None:
                 return True
 
             drain(other)

@@ -453,7 +453,7 @@ def test_a_change_of_url_keeps_the_identity_of_deliveries(tmp_path: Path) -> Non
     with rig(tmp_path) as (app, receiver):
         made = app.destinations.add("a", plain(receiver, "/old"))
         one = app.publish("order.paid", 1, event_id=1).deliveries
-        app.destinations.change("a", plain(receiver, "/new"))
+        app.destinations.update("a", plain(receiver, "/new"))
         assert app.destinations.get("a").destination_id == made.destination_id
         assert app.publish("order.paid", 1, event_id=1).deliveries == one
         drain(app)

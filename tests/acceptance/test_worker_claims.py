@@ -29,7 +29,7 @@ from tests.acceptance.fleet_support import job, made
 
 from redrive import Context, Redrive
 from redrive.app import JobSpec
-from redrive.domain.ports import Claimed
+from redrive.domain.ports import ClaimResult
 from redrive.errors import LedgerBusy
 from redrive.worker.settings import WorkerSettings
 
@@ -101,7 +101,7 @@ def test_leases_are_extended_before_the_event_loop_receives_them(url: str, monke
     with made(url, worker=SHORT) as app, reaping(url):
         claim = app.ledger.claim
 
-        async def claim_and_block(*args: Any, **options: Any) -> Claimed:
+        async def claim_and_block(*args: Any, **options: Any) -> ClaimResult:
             claimed = await claim(*args, **options)
             if claimed.leases:
                 time.sleep(LONG_S)
@@ -153,7 +153,7 @@ def test_what_cannot_be_extended_and_has_not_begun_goes_back_uncharged(tmp_path:
         ledger = faulty(app)
         claim = ledger.claim
 
-        async def late(*arguments: Any, **options: Any) -> Claimed:
+        async def late(*arguments: Any, **options: Any) -> ClaimResult:
             claimed = await claim(*arguments, **options)
             if claimed.leases and not ledger.refused:
                 ledger.refuse["extend_sync"] = LedgerBusy("busy")

@@ -38,11 +38,11 @@ from tests.services import python
 
 from redrive import Context, Policy, Redrive
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.ports import Extended, Withdrawn
+from redrive.domain.ports import RenewalResult, Withdrawn
 from redrive.worker import jobs
-from redrive.worker.heartbeat import Heartbeat, Held
+from redrive.worker.heartbeat import Heartbeat, HeldLease
 from redrive.worker.settings import WorkerSettings
-from redrive.worker.slot import Running
+from redrive.worker.slot import RunningAttempt
 
 SHORT = WorkerSettings(slots=4, lease_s=0.4, reap_s=0.05, poll_s=0.05, drain_s=5)
 
@@ -260,11 +260,11 @@ def test_the_heart_extends_a_delivery_under_its_newest_fence_only() -> None:
     old, new, gone = Lease(1, 1), Lease(1, 2), Lease(2, 1)
     asked: list[list[tuple[int, int, int]]] = []
 
-    def extend(leases: list[tuple[int, int, int]]) -> Extended:
+    def extend(leases: list[tuple[int, int, int]]) -> RenewalResult:
         asked.append(sorted(leases))
-        return Extended({2})
+        return RenewalResult({2})
 
-    held: list[Held] = [new, old, gone]
+    held: list[HeldLease] = [new, old, gone]
     before = time.monotonic()
     Heartbeat(extend, lambda: held, 30.0).beat()
     assert asked == [[(1, 2, 0), (2, 1, 0)]]
@@ -386,7 +386,7 @@ def test_every_sync_job_that_is_leased_has_a_thread_of_its_own_by_default(tmp_pa
 
 @pytest.mark.promise("deferred-nothing-started")
 def test_an_attempt_is_either_started_or_withdrawn() -> None:
-    started, withdrawn = Running(Mock(), 0.0), Running(Mock(), 0.0)
+    started, withdrawn = RunningAttempt(Mock(), 0.0), RunningAttempt(Mock(), 0.0)
     started.start()
     assert (started.withdraw(), withdrawn.withdraw()) == (False, True)
     with pytest.raises(Withdrawn):

@@ -24,7 +24,7 @@ from tests.acceptance.fleet_support import POLICY, QUICK, execute, made
 from redrive import Context, Retry
 from redrive.app import JobSpec
 from redrive.domain.delivery import Lease
-from redrive.domain.ports import Claimed
+from redrive.domain.ports import ClaimResult
 
 SLOTS = 5
 
@@ -91,9 +91,9 @@ def test_what_a_claim_brings_twice_begins_once(tmp_path: Path, stops: bool) -> N
         async def main() -> None:
             async with working(app) as stop:
 
-                async def twice(*arguments: Any, **options: Any) -> Claimed:
+                async def twice(*arguments: Any, **options: Any) -> ClaimResult:
                     if brought:
-                        again = Claimed(brought.copy(), [0])
+                        again = ClaimResult(brought.copy(), [0])
                         brought.clear()
                         options["granted"](again.leases)
                         asyncio.get_running_loop().call_later(0.1, over.set)

@@ -19,8 +19,8 @@ import pytest
 from tests.services.needs import required
 
 from redrive.bridge.adapters import open_broker
-from redrive.bridge.broker import Outgoing, Received
-from redrive.bridge.message import Message
+from redrive.bridge.broker import OutgoingMessage, ReceivedMessage
+from redrive.bridge.message import QueueMessage
 from redrive.bridge.settings import parse_queues
 from redrive.runtime.runner import loop_factory
 
@@ -46,14 +46,14 @@ class Client:
     def __getattr__(self, name: str) -> Callable[..., Any]:
         return lambda *arguments, **options: self._runner.run(getattr(self._broker, name)(*arguments, **options))
 
-    def send(self, *messages: Message) -> list[str]:
+    def send(self, *messages: QueueMessage) -> list[str]:
         """Publish messages, and return each outcome as ``kind/category``."""
-        outcomes = self.publish([Outgoing(message, f"dlv_{uuid.uuid4().hex}") for message in messages])
+        outcomes = self.publish([OutgoingMessage(message, f"dlv_{uuid.uuid4().hex}") for message in messages])
         return [f"{outcome.kind}/{outcome.category}" for outcome in outcomes]
 
-    def take(self, count: int, *, dead: bool = False) -> list[Received]:
+    def take(self, count: int, *, dead: bool = False) -> list[ReceivedMessage]:
         """Receive exactly ``count`` messages without acknowledging them."""
-        batch: list[Received] = []
+        batch: list[ReceivedMessage] = []
         for _ in range(100 + count):
             batch += self.receive(count - len(batch), 0.3, dead=dead)
             if len(batch) == count:

@@ -17,9 +17,9 @@ import pytest
 import redis
 from tests.brokers.support import connect, new_queue, node_worker
 
-from redrive.bridge.broker import Outgoing, QueueMissing
+from redrive.bridge.broker import OutgoingMessage, QueueMissing
 from redrive.bridge.letters import formats
-from redrive.bridge.message import ID_HEADER, Message, Typed, decode, encode
+from redrive.bridge.message import ID_HEADER, QueueMessage, TypedHeader, decode, encode
 from redrive.queues.broker import check
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*BlockingConnection:DeprecationWarning")
@@ -38,7 +38,7 @@ def channel(rabbitmq_url: str) -> Iterator[Any]:
 @pytest.mark.parametrize("kind", KINDS)
 def test_publish_receive_ack_and_reject(request: pytest.FixtureRequest, kind: str) -> None:
     table = new_queue(request, kind, consume="handler")
-    messages = [Message(f"é{n:02}".encode(), {"text": "é", "raw": b"\xff\x00"}) for n in range(12)]
+    messages = [QueueMessage(f"é{n:02}".encode(), {"text": "é", "raw": b"\xff\x00"}) for n in range(12)]
     with connect(table) as client:
         assert client.setup()
         assert client.setup() == []
@@ -63,7 +63,7 @@ def test_unacknowledged_messages_are_redelivered(request: pytest.FixtureRequest,
     table = new_queue(request, kind, **options)
     with connect(table) as client:
         client.setup()
-        client.send(Message(b"acknowledged"), Message(b"abandoned"))
+        client.send(QueueMessage(b"acknowledged"), QueueMessage(b"abandoned"))
         first, second = client.take(2)
         client.ack([first])
     with connect(table) as client:
@@ -77,11 +77,11 @@ def test_a_missing_queue_is_retryable(request: pytest.FixtureRequest, kind: str)
     if kind == "exchange":
         table |= {"exchange": table["queue"], "routing_key": "order.paid"}
     with connect(table) as client:
-        assert client.send(Message(b"a"), Message(b"a")) == ["retryable/rejected"] * 2
+        assert client.send(QueueMessage(b"a"), QueueMessage(b"a")) == ["retryable/rejected"] * 2
         with pytest.raises(QueueMissing):
             client.receive(1, 0)
         client.setup()
-        assert client.send(Message(b"b")) == [OK]
+        assert client.send(QueueMessage(b"b")) == [OK]
         assert client.take(1)[0].message.body == b"b"
 
 
@@ -89,7 +89,7 @@ def test_rabbitmq_judges_each_message_of_a_batch(request: pytest.FixtureRequest,
     table = new_queue(request, "rabbitmq")
     channel.queue_declare(table["queue"], durable=True, arguments={"x-max-length": 1, "x-overflow": "reject-publish"})
     with connect(table) as client:
-        outcomes = client.send(Message(b"a", {"n": 2**70}), Message(b"b"), Message(b"c"))
+        outcomes = client.send(QueueMessage(b"a", {"n": 2**70}), QueueMessage(b"b"), QueueMessage(b"c"))
     assert outcomes == ["permanent/payload_invalid", OK, "retryable/rejected"]
 
 
@@ -99,7 +99,7 @@ def test_rabbitmq_keeps_a_rejected_message_if_the_dead_letter_queue_is_missing(
     table = new_queue(request, "rabbitmq")
     channel.queue_declare(table["queue"], durable=True)
     with connect(table) as client:
-        client.send(Message(b"poison"))
+        client.send(QueueMessage(b"poison"))
         client.reject(client.take(1))
     with connect(table) as client:
         assert client.take(1)[0].message.body == b"poison"
@@ -148,7 +148,7 @@ def test_rabbitmq_takes_all_returned_messages_in_one_batch(
     monkeypatch.setattr("redrive.bridge.adapters.amqp._REFILL_S", 60)
     with connect(new_queue(request, "rabbitmq")) as client:
         client.setup()
-        client.send(*[Message(b"x" * 50_000)] * 60)
+        client.send(*[QueueMessage(b"x" * 50_000)] * 60)
         client.take(60)
         client.close()
         assert len(client.receive(60, 60)) == 60
@@ -162,17 +162,17 @@ def test_rabbitmq_accepts_celerys_url_for_the_default_vhost(request: pytest.Fixt
 
 
 def test_sqs_fifo_deduplicates_retries_but_not_replays(request: pytest.FixtureRequest) -> None:
-    message = Message(b"a", {"n": Typed("Number.int", "7")}, "customer-1")
+    message = QueueMessage(b"a", {"n": TypedHeader("Number.int", "7")}, "customer-1")
     with connect(new_queue(request, "sqs.fifo")) as client:
         client.setup()
         for generation in (0, 0, 1):
-            client.publish([Outgoing(message, "dlv_1", generation)])
+            client.publish([OutgoingMessage(message, "dlv_1", generation)])
         assert client.depth().ready == 2
         assert client.take(1)[0].message == replace(message, headers={**message.headers, ID_HEADER: "dlv_1"})
 
 
 def test_sqs_omits_the_delivery_id_from_full_messages(request: pytest.FixtureRequest) -> None:
-    messages = [Message(b"a", {f"h{n}": "x" for n in range(10)}), Message(b"b" * 2**20)]
+    messages = [QueueMessage(b"a", {f"h{n}": "x" for n in range(10)}), QueueMessage(b"b" * 2**20)]
     with connect(new_queue(request, "sqs")) as client:
         client.setup()
         assert client.send(*messages) == [OK, OK]
@@ -193,7 +193,9 @@ def test_a_stream_entry_without_a_body_is_read_as_json(request: pytest.FixtureRe
 def test_bullmq_adds_reads_and_retries_jobs_of_a_node_worker(request: pytest.FixtureRequest, version: int) -> None:
     table = new_queue(request, "bullmq")
     node_worker(table, 0, version=version)
-    job = Outgoing(Message('{"to":"é"}'.encode(), {"name": "mail", "attempts": 1, "removeOnComplete": True}), "dlv_1")
+    job = OutgoingMessage(
+        QueueMessage('{"to":"é"}'.encode(), {"name": "mail", "attempts": 1, "removeOnComplete": True}), "dlv_1"
+    )
     expected = [{"id": "dlv_1", "name": "mail", "data": {"to": "é"}, "attempts": 1}]
     with connect(table) as client:
         client.publish([job, job])
@@ -236,7 +238,7 @@ def test_bullmq_client_3_refuses_older_queues(
     table = new_queue(request, "bullmq")
     with redis.Redis.from_url(table["url"]) as server, connect(table) as client:
         server.hset(f"bull:{table['queue']}:meta", "version", version)
-        assert client.send(Message(b"{}")) == [OK if allowed else "retryable/policy"]
+        assert client.send(QueueMessage(b"{}")) == [OK if allowed else "retryable/policy"]
         assert server.llen(f"bull:{table['queue']}:wait") == allowed
 
 
@@ -244,6 +246,6 @@ def test_bullmq_client_3_refuses_older_queues(
 def test_rabbitmq_refuses_a_message_over_its_own_limit_permanently(request: pytest.FixtureRequest) -> None:
     with connect(new_queue(request, "rabbitmq")) as client:
         client.setup()
-        outcomes = client.send(Message(b"x" * (2**27 + 1)), Message(b"small"))
+        outcomes = client.send(QueueMessage(b"x" * (2**27 + 1)), QueueMessage(b"small"))
         assert outcomes == ["permanent/payload_invalid", "unknown/connection_lost"]
-        assert client.send(Message(b"small")) == [OK]
+        assert client.send(QueueMessage(b"small")) == [OK]

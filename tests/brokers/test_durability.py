@@ -11,7 +11,7 @@ from tests.brokers.support import Client, connect, new_queue
 from tests.services.brokers import RabbitServer, RedisServer
 
 from redrive.bridge import health
-from redrive.bridge.message import Message
+from redrive.bridge.message import QueueMessage
 from redrive.bridge.settings import parse_queues
 
 
@@ -44,7 +44,7 @@ def test_moved_transient_messages_survive_a_broker_crash() -> None:
         rabbit = Rabbit(server.url)
         with closing(rabbit.connection), connect(rabbit.table()) as client:
             move_transient_messages(rabbit, client)
-            assert client.send(Message(b"sent", properties={"delivery_mode": 1})) == ["delivered/ok"]
+            assert client.send(QueueMessage(b"sent", properties={"delivery_mode": 1})) == ["delivered/ok"]
         server.restart()
         with connect(rabbit.table()) as client:
             ready, dead = client.depth()

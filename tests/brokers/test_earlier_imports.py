@@ -12,17 +12,17 @@ from tests.acceptance.source_rig import working
 from tests.brokers.support import connect, new_queue
 
 from redrive import Redrive
-from redrive.bridge.broker import Received
+from redrive.bridge.broker import ReceivedMessage
 from redrive.bridge.letters import formats
-from redrive.bridge.letters.source import Source
+from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.letters.store import store
-from redrive.bridge.message import Message
-from redrive.ledger.queries.criteria import DeadFilter
+from redrive.bridge.message import QueueMessage
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 from redrive.recovery.preview import Selection
 
-BILLING = Selection(DeadFilter(destination="billing"))
+BILLING = Selection(DeadLetterFilter(destination="billing"))
 
 
 @pytest.mark.parametrize("kind", ["rabbitmq", "sqs"])
@@ -37,13 +37,13 @@ def test_a_guessed_origin_is_corrected_or_left_out(request: pytest.FixtureReques
         "unconfigured": {"NServiceBus.FailedQ": "audit"},
         "no evidence": {},
     }
-    received = [Received(Message(body.encode(), headers[body], origin=guess), body) for body in headers]
+    received = [ReceivedMessage(QueueMessage(body.encode(), headers[body], origin=guess), body) for body in headers]
     app = Redrive(f"sqlite:///{tmp_path}/ledger.db", queues={"billing": billing, "shipping": shipping})
     with closing(app), connect(billing) as billing_client, connect(shipping) as shipping_client:
         app.init()
         billing_client.setup()
         shipping_client.setup()
-        source = Source.of(app.queues, "billing")
+        source = DeadLetterSource.of(app.queues, "billing")
 
         def import_with_the_guess(tx: Tx, now: int) -> None:
             for queue in source.origins:
@@ -51,7 +51,7 @@ def test_a_guessed_origin_is_corrected_or_left_out(request: pytest.FixtureReques
             store(tx, now, app.ledger, source, [formats.read(kind, message) for message in received], "ops")
 
         app.ledger.transact_sync(import_with_the_guess)
-        assert app.plans.look(BILLING).left_out == {"unknown_origin": 2}
+        assert app.plans.preview(BILLING).left_out == {"unknown_origin": 2}
         with pytest.MonkeyPatch.context() as patch:  # a replay that was started before the upgrade has all four
             patch.setattr("redrive.ledger.tables.foreign_letters.origin_of", lambda known, name, origin: known[name])
             replay = app.plans.create(BILLING, reason="fixed", start=True, attended=True).id

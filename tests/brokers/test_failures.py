@@ -21,10 +21,10 @@ from tests.services.brokers import RabbitServer, RedisServer
 from tests.services.process import free_port
 
 from redrive.bridge.broker import BrokerError
-from redrive.bridge.message import Message
+from redrive.bridge.message import QueueMessage
 
 OK = ["delivered/ok"]
-MESSAGE = Message(b"{}")
+MESSAGE = QueueMessage(b"{}")
 
 
 @dataclass
@@ -89,7 +89,7 @@ def test_a_lost_response_is_unknown_and_the_client_does_not_retry(
     table = new_queue(request, kind, timeout=timeout)
     with relay(table["url"]) as proxy, connect(table | {"url": proxy.url}) as client:
         client.setup()
-        assert client.send(Message(body)) == [f"unknown/{category}"]
+        assert client.send(QueueMessage(body)) == [f"unknown/{category}"]
         assert client.send(MESSAGE) == OK
         assert client.depth().ready == 2
     gc.collect()  # a leaked socket raises ResourceWarning
@@ -184,5 +184,5 @@ def test_a_tls_connection_recovers_from_a_broker_crash(
             client.ack(held)
             assert client.send(MESSAGE) == ["retryable/connect"]
             broker.start()
-            assert client.send(Message(b"after")) == OK
+            assert client.send(QueueMessage(b"after")) == OK
             assert client.take(2 if kind == "rabbitmq" else 1)[-1].message.body == b"after"

@@ -26,7 +26,7 @@ from redrive.bridge.letters import formats, importer
 from redrive.console import Console
 from redrive.domain.actor import Role
 from redrive.errors import LedgerUnavailable
-from redrive.ledger.queries.criteria import DeadFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.redrives import RedriveView
@@ -52,7 +52,7 @@ def rabbit(rabbitmq_url: str) -> Iterator[Rabbit]:
 
 def start_replay(app: Redrive, **filters: Any) -> str:
     """Start a replay as a person at a terminal would."""
-    chosen = Selection(DeadFilter(destination="orders", **filters), doubts_settled=True)
+    chosen = Selection(DeadLetterFilter(destination="orders", **filters), doubts_settled=True)
     return app.plans.create(chosen, reason="fixed", start=True, attended=True).id
 
 
@@ -266,7 +266,7 @@ def test_a_celery_task_fails_again_and_succeeds_after_a_fix(
     quiet = ("--without-gossip", "--without-mingle", "--without-heartbeat")
     environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])}
     with running(sys.executable, *celery, *quiet, env=environment), worker():
-        until(lambda: app.operations.dead().items, PATIENCE_S)
+        until(lambda: app.operations.dead_letters().items, PATIENCE_S)
         assert replay_all(app).failed == 1
         Path("charged").touch()
         Path("fixed").touch()

@@ -19,12 +19,12 @@ from tests.brokers.import_rig import Rabbit, configure
 from tests.brokers.support import connect, new_queue
 
 from redrive import Redrive
-from redrive.bridge.adapters.sqs import Adapter
-from redrive.bridge.message import Message
-from redrive.ledger.queries.criteria import DeadFilter
+from redrive.bridge.adapters.sqs import SqsAdapter
+from redrive.bridge.message import QueueMessage
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.recovery.preview import Selection
 
-EVERYTHING = Selection(DeadFilter(cause="imported"), doubts_settled=True)
+EVERYTHING = Selection(DeadLetterFilter(cause="imported"), doubts_settled=True)
 
 
 @pytest.fixture(autouse=True)
@@ -49,7 +49,7 @@ def import_from(app: Redrive, **queues: dict[str, Any]) -> Any:
 
 def replay(app: Redrive) -> dict[str, int]:
     """Publish every eligible letter, and return the numbers left out."""
-    preview = app.plans.look(EVERYTHING)
+    preview = app.plans.preview(EVERYTHING)
     expected = app.operations.status().dispositions["delivered"].count + preview.selected
     app.plans.create(EVERYTHING, reason="fixed", start=True, attended=True)
     with working(app):
@@ -82,7 +82,7 @@ def test_frameworks_that_share_an_error_queue_get_their_own_messages_back(rabbit
     republish(rabbit, rabbit.dead, "no evidence", {})
     counts = import_from(app, billing=rabbit.table(), shipping=rabbit.table(queue=shipping))
     assert (counts["imported"], counts["unknown_origin"]) == (8, 2)
-    assert app.plans.look(Selection(DeadFilter(destination="shipping"), doubts_settled=True)).selected == 3
+    assert app.plans.preview(Selection(DeadLetterFilter(destination="shipping"), doubts_settled=True)).selected == 3
     assert replay(app) == {"unknown_origin": 2}
     for queue in (billing, shipping):
         assert bodies(rabbit, queue) == [f"{number} {queue}" for number in (1, 2, 3)]
@@ -92,11 +92,11 @@ def test_frameworks_that_share_an_error_queue_get_their_own_messages_back(rabbit
 def test_an_error_queue_is_not_dedicated_once_another_queue_has_used_it(rabbit: Rabbit, app: Redrive) -> None:
     republish(rabbit, rabbit.dead, "no evidence", {})
     assert import_from(app, billing=rabbit.table())["assumed_origin"] == 1
-    assert app.plans.look(EVERYTHING).selected == 1
+    assert app.plans.preview(EVERYTHING).selected == 1
     republish(rabbit, rabbit.dead, "parcel", {"NServiceBus.FailedQ": rabbit.sibling})
     for _ in range(2):
         import_from(app, billing=rabbit.table())
-        assert app.plans.look(EVERYTHING).left_out == {"unknown_origin": 2}
+        assert app.plans.preview(EVERYTHING).left_out == {"unknown_origin": 2}
     import_from(app, billing=rabbit.table(default_origin=True))
     assert replay(app) == {"unknown_origin": 1}
     assert (bodies(rabbit, rabbit.orders), bodies(rabbit, rabbit.sibling)) == (["no evidence"], [])
@@ -224,14 +224,14 @@ def test_an_sqs_message_needs_evidence_if_several_queues_share_the_dead_letter_q
     configure(**tables)
     for name in tables:
         ok("queue", "setup", name)
-    received = Adapter._received
+    received = SqsAdapter._received
 
-    def with_source(adapter: Adapter, raw: dict[str, Any], *arguments: Any) -> Any:
+    def with_source(adapter: SqsAdapter, raw: dict[str, Any], *arguments: Any) -> Any:
         if raw["Body"] == "moved by SQS":  # the emulator omits this attribute
             raw["Attributes"]["DeadLetterQueueSourceArn"] = f"arn:aws:sqs:us-east-1:123456789012:{shipping}"
         return received(adapter, raw, *arguments)
 
-    monkeypatch.setattr(Adapter, "_received", with_source)
+    monkeypatch.setattr(SqsAdapter, "_received", with_source)
     envelope = json.dumps({"Headers": {"NServiceBus.FailedQ": shipping}, "Body": "e30="})
     address = {"MT-Fault-InputAddress": {"DataType": "String", "StringValue": f"amazonsqs://us-east-1/{billing}"}}
     with closing(boto3.client("sqs", endpoint_url=sqs_url)) as sqs:
@@ -242,7 +242,7 @@ def test_an_sqs_message_needs_evidence_if_several_queues_share_the_dead_letter_q
         for body, attributes in (("moved by SQS", {}), (envelope, {}), ("fault", address)):
             sqs.send_message(QueueUrl=urls[dead], MessageBody=body, MessageAttributes=attributes)
         with connect(tables["shipping"]) as consumer:
-            consumer.send(Message(b"poison"))
+            consumer.send(QueueMessage(b"poison"))
             consumer.reject(consumer.take(1))
         assert import_from(app, **tables)["unknown_origin"] == 0
         assert replay(app) == {"unknown_origin": 1}
@@ -254,7 +254,7 @@ def test_an_sqs_message_needs_evidence_if_several_queues_share_the_dead_letter_q
 def test_a_poison_entry_in_a_shared_dead_letter_stream_names_its_stream(request: pytest.FixtureRequest) -> None:
     table = new_queue(request, "redis-stream")
     with connect(table) as client:
-        client.send(Message(b"poison"))
+        client.send(QueueMessage(b"poison"))
         client.reject(client.take(1))
         assert client.take(1, dead=True)[0].message.headers["redrive-origin"] == table["queue"]
 

@@ -90,7 +90,7 @@ def test_postgres_transactions_and_sql_enqueue(request: pytest.FixtureRequest, c
     asyncio.run(app.work(burst=True))
     with connect(table) as client:
         assert {item.message.body for item in client.receive(10, 0)} == {b"[1]", b"\xff\x00"}
-    assert [letter.category for letter in app.operations.dead().items] == ["payload_invalid"]
+    assert [letter.category for letter in app.operations.dead_letters().items] == ["payload_invalid"]
 
 
 @pytest.mark.promise("send-outage-keeps-message")
@@ -103,7 +103,7 @@ def test_an_outage_spends_the_budget_and_keeps_the_message(create: Factory) -> N
     assert [(attempt.outcome, attempt.category) for attempt in attempts] == [("retryable", "connect")] * 3
     assert json.loads(app.operations.payload(job.delivery_id)[1]) == {"body": "kept", "headers": {"trace": "t"}}
     with pytest.raises(InvalidInput, match="headers"):
-        app.letters.correct(job.delivery_id, {"n": 1}, reason="test")
+        app.dead_letters.correct(job.delivery_id, {"n": 1}, reason="test")
     assert app.operations.show(job.delivery_id).disposition == "dead"
 
 

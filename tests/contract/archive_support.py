@@ -44,7 +44,7 @@ def end_undo_period(swept: Swept) -> None:
 
 
 def upkeep(app: Redrive) -> None:
-    app.cleaning.upkeep(threading.Event())
+    app.cleanup_policies.upkeep(threading.Event())
 
 
 def contents(swept: Swept) -> dict[str, Counter[str]]:

@@ -24,18 +24,18 @@ from tests.contract.harness import (
 )
 
 from redrive.domain.delivery import (
-    Closed,
-    Closing,
+    AttemptCompletion,
+    CompletionStatus,
     Disposition,
-    Enqueued,
+    EnqueueResult,
+    EventToInsert,
     Lease,
     NewDelivery,
-    NewEvent,
-    Published,
+    PublishResult,
     lease_key,
 )
 from redrive.domain.outcome import Outcome
-from redrive.domain.ports import Reaped, Wants, at_once
+from redrive.domain.ports import LaneDemand, ReapResult, at_once
 
 T = TypeVar("T")
 
@@ -96,15 +96,15 @@ class Bench:
 
     # accepting
 
-    def enqueue(self, key: str = "k", **fields: Any) -> Enqueued:
+    def enqueue(self, key: str = "k", **fields: Any) -> EnqueueResult:
         return self.enqueue_all([work(key, **fields)])[0]
 
     def enqueue_all(
         self, items: Sequence[NewDelivery], *, producer: str = "tests", fail: bool = False
-    ) -> list[Enqueued]:
+    ) -> list[EnqueueResult]:
         return self.run(self.ledger.accept(items, "library", producer, fail))
 
-    def publish(self, source: NewEvent, destinations: Sequence[str] = (), *, fail: bool = False) -> Published:
+    def publish(self, source: EventToInsert, destinations: Sequence[str] = (), *, fail: bool = False) -> PublishResult:
         fan_out = [delivery_of(source, destination) for destination in destinations]
         return self.run(self.ledger.accept_event(source, fan_out, fail))
 
@@ -116,9 +116,9 @@ class Bench:
         return self.run(self.ledger.register_worker(name, routes))
 
     async def reserving(self, limit: int, routes: Sequence[tuple[str, int]], lease_us: int, worker: int) -> list[Lease]:
-        leases = (await self.ledger.claim(worker, routes, Wants(limit), lease_us)).leases
+        leases = (await self.ledger.claim(worker, routes, LaneDemand(limit), lease_us)).leases
         if not leases:  # what its worker was lost with is claimed alone
-            leases = (await self.ledger.claim(worker, routes, Wants(limit), lease_us, solo=True)).leases
+            leases = (await self.ledger.claim(worker, routes, LaneDemand(limit), lease_us, solo=True)).leases
         for lease in leases:
             self._first._holders[lease.seq, lease.fence] = worker
         return leases
@@ -138,8 +138,8 @@ class Bench:
         (lease,) = self.reserve(2, lease_us=lease_us)
         return lease
 
-    def closing(self, lease: Lease, outcome: Outcome, u: float = 0.0, min_delay_us: int = 0) -> Closing:
-        return Closing(
+    def closing(self, lease: Lease, outcome: Outcome, u: float = 0.0, min_delay_us: int = 0) -> AttemptCompletion:
+        return AttemptCompletion(
             lease.seq,
             lease.fence,
             lease.generation,
@@ -160,12 +160,12 @@ class Bench:
         u: float = 0.0,
         min_delay_us: int = 0,
         worker: int | None = None,
-    ) -> Closed:
+    ) -> CompletionStatus:
         worker = worker or self._first._holders[lease.seq, lease.fence]
         closing = self.closing(lease, outcome, u, min_delay_us)
         return self.run(self.ledger.close_attempts(worker, [closing]))[0]
 
-    def close_all(self, ends: Sequence[tuple[Lease, Outcome]], worker: int | None = None) -> list[Closed]:
+    def close_all(self, ends: Sequence[tuple[Lease, Outcome]], worker: int | None = None) -> list[CompletionStatus]:
         """One batch of closings; one result each."""
         closings = [self.closing(lease, outcome) for lease, outcome in ends]
         return self.run(self.ledger.close_attempts(worker or self.worker, closings))
@@ -174,7 +174,9 @@ class Bench:
         held = list(map(lease_key, leases))
         return self.run(self.ledger.extend(worker or self.worker, held, lease_us))
 
-    def reap(self, limit: int = 100, u: Sequence[float] = (0.0,), lost_by: Callable[[int], int] = at_once) -> Reaped:
+    def reap(
+        self, limit: int = 100, u: Sequence[float] = (0.0,), lost_by: Callable[[int], int] = at_once
+    ) -> ReapResult:
         return self.run(self.ledger.reap(limit, u, [JOB], lost_by))
 
     def lose(self, lease: Lease) -> None:

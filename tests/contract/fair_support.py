@@ -12,9 +12,9 @@ from tests.contract.reads_support import OK, SECOND, Desk
 from redrive.domain.delivery import Lease
 from redrive.domain.gates import FOREVER, GateKind, Limit, Rate
 from redrive.domain.policy import Policy
-from redrive.domain.ports import Claimed, Wants
+from redrive.domain.ports import ClaimResult, LaneDemand
 from redrive.domain.units import HOUR
-from redrive.ledger.base import Accept
+from redrive.ledger.base import EnqueueRequest
 
 JOB = ("job", 1)
 LEASE = 30 * SECOND
@@ -40,12 +40,12 @@ class Line:
             named = {"tenant": "acme", "policy": LASTING, **fields}
             named.setdefault("destination", named["tenant"])
             items.append(self.desk.item(f"k{self._made}", **named))
-        made = self.desk.ledger.take(Accept("library", "tests", items), {})
+        made = self.desk.ledger.take(EnqueueRequest("library", "tests", items), {})
         return [one.seq for one in made]
 
     def claim(
         self,
-        want: int | Wants = 10,
+        want: int | LaneDemand = 10,
         *,
         worker: int | None = None,
         routes: Sequence[tuple[str, int]] = (JOB,),
@@ -53,15 +53,15 @@ class Line:
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
         ledger: Any = None,
-    ) -> Claimed:
-        wants = want if isinstance(want, Wants) else Wants(want)
+    ) -> ClaimResult:
+        wants = want if isinstance(want, LaneDemand) else LaneDemand(want)
         by = ledger or self.desk.ledger
-        claimed: Claimed = asyncio.run(
+        claimed: ClaimResult = asyncio.run(
             by.claim(worker or self.desk.worker, routes, wants, lease_us, solo=solo, without=without)
         )
         return claimed
 
-    def take(self, want: int | Wants = 10, **how: Any) -> list[Lease]:
+    def take(self, want: int | LaneDemand = 10, **how: Any) -> list[Lease]:
         """What a claim brings, ended as delivered at once."""
         leases = self.claim(want, **how).leases
         self.end(leases)
@@ -155,7 +155,7 @@ def destinations(leases: Iterable[Lease]) -> Counter[str]:
     return Counter(lease.destination for lease in leases)
 
 
-def patiently(claim: Callable[[], Claimed], most: int) -> tuple[list[Lease], int]:
+def patiently(claim: Callable[[], ClaimResult], most: int) -> tuple[list[Lease], int]:
     """As a worker asks: again at once while the look was cut short. What came, and how many claims it took."""
     leases: list[Lease] = []
     for asked in range(1, most + 1):

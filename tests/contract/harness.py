@@ -14,11 +14,11 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 from redrive.domain import identity
 from redrive.domain.delivery import (
     Disposition,
-    Enqueued,
-    Hold,
+    EnqueueResult,
+    EventToInsert,
+    HoldReason,
     NewDelivery,
-    NewEvent,
-    Published,
+    PublishResult,
 )
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.policy import Jitter, Policy
@@ -41,7 +41,7 @@ UNKNOWN = Outcome(OutcomeKind.UNKNOWN, Category.TIMEOUT_SENT)
 INTERRUPTED = Outcome(OutcomeKind.INTERRUPTED, Category.SHUTDOWN)
 OWN_FAULT = Outcome(OutcomeKind.DEFERRED, Category.OWN_FAULT)
 DISABLED = Outcome(OutcomeKind.DEFERRED, Category.DESTINATION_DISABLED)
-HELD = int(Hold.DESTINATION_DISABLED)
+HELD = int(HoldReason.DESTINATION_DISABLED)
 
 
 class Refused(Exception):
@@ -157,9 +157,11 @@ class Repeat(NamedTuple):
 class Subject(WorkLedger, Protocol):
     """A ledger under test. ``fail`` raises :class:`Fault` as the last act inside the same transaction."""
 
-    async def accept(self, items: Sequence[NewDelivery], path: str, producer: str, fail: bool) -> list[Enqueued]: ...
+    async def accept(
+        self, items: Sequence[NewDelivery], path: str, producer: str, fail: bool
+    ) -> list[EnqueueResult]: ...
 
-    async def accept_event(self, event: NewEvent, fan_out: Sequence[NewDelivery], fail: bool) -> Published: ...
+    async def accept_event(self, event: EventToInsert, fan_out: Sequence[NewDelivery], fail: bool) -> PublishResult: ...
 
     async def count_rejections(self, counts: dict[str, int]) -> dict[str, int]:
         """Add to the counts of refused enqueues; returns all counts."""
@@ -235,9 +237,9 @@ def work(key: str = "k", **other: Any) -> NewDelivery:
     return NewDelivery(delivery_id=made, **fields)
 
 
-def event(key: str = "evt", payload: bytes = b'{"order": 7}', event_type: str = "order.paid") -> NewEvent:
+def event(key: str = "evt", payload: bytes = b'{"order": 7}', event_type: str = "order.paid") -> EventToInsert:
     """An event of tenant ``acme``, by the producer's own ID."""
-    return NewEvent(
+    return EventToInsert(
         event_id=identity.event_id("acme", key),
         event_key=key,
         event_type=event_type,
@@ -249,7 +251,7 @@ def event(key: str = "evt", payload: bytes = b'{"order": 7}', event_type: str = 
     )
 
 
-def delivery_of(source: NewEvent, destination: str) -> NewDelivery:
+def delivery_of(source: EventToInsert, destination: str) -> NewDelivery:
     """The delivery of an event to one destination."""
     return NewDelivery(
         delivery_id=identity.webhook_delivery_id(source.tenant, source.event_id, destination),

@@ -19,9 +19,9 @@ from tests.contract.harness import (
 )
 from tests.contract.postgres_schemas import Schemas
 
-from redrive.domain.delivery import Disposition, Enqueued, NewDelivery, NewEvent, Published
+from redrive.domain.delivery import Disposition, EnqueueResult, EventToInsert, NewDelivery, PublishResult
 from redrive.errors import LedgerCorrupt
-from redrive.ledger.base import Publish
+from redrive.ledger.base import PublishRequest
 from redrive.ledger.postgres import accept
 from redrive.ledger.postgres.ledger import PostgresLedger
 from redrive.ledger.sqlite.clock import LedgerClock
@@ -60,8 +60,8 @@ class ServerClock:
 class PostgresSubject(PostgresLedger):
     """The PostgreSQL ledger, with what the suite asks of it beside."""
 
-    async def accept(self, items: Sequence[NewDelivery], path: str, producer: str, fail: bool) -> list[Enqueued]:
-        def operation(tx: Tx, now: int) -> list[Enqueued]:
+    async def accept(self, items: Sequence[NewDelivery], path: str, producer: str, fail: bool) -> list[EnqueueResult]:
+        def operation(tx: Tx, now: int) -> list[EnqueueResult]:
             made = accept.accept_each(tx, self.environment, items, path, producer)
             if fail:
                 raise Fault
@@ -69,11 +69,13 @@ class PostgresSubject(PostgresLedger):
 
         return await self.transact(operation, "enqueue")
 
-    async def accept_event(self, event: NewEvent, fan_out: Sequence[NewDelivery], fail: bool) -> Published:
-        def operation(tx: Tx, now: int) -> Published:
+    async def accept_event(self, event: EventToInsert, fan_out: Sequence[NewDelivery], fail: bool) -> PublishResult:
+        def operation(tx: Tx, now: int) -> PublishResult:
             if fan_out:
                 _subscribe(tx, now, event, fan_out)
-            (made,) = accept.take_in(tx, self.environment, Publish("library", "tests", [event], lambda tx, events: []))
+            (made,) = accept.take_in(
+                tx, self.environment, PublishRequest("library", "tests", [event], lambda tx, events: [])
+            )
             if fail:
                 raise Fault
             return made
@@ -172,7 +174,7 @@ class PostgresSubject(PostgresLedger):
         return [kind(*row) for row in rows]
 
 
-def _subscribe(tx: Tx, now: int, event: NewEvent, fan_out: Sequence[NewDelivery]) -> None:
+def _subscribe(tx: Tx, now: int, event: EventToInsert, fan_out: Sequence[NewDelivery]) -> None:
     """What makes the ledger's own fan-out of a first publish come out as the suite wants it."""
     for item in fan_out:
         policy = item.policy

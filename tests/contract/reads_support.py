@@ -15,19 +15,27 @@ import pytest
 from tests.contract.sqlite_files import new_ledger
 
 from redrive.domain import identity
-from redrive.domain.delivery import Closed, Closing, Disposition, Enqueued, Lease, NewDelivery, NewEvent
+from redrive.domain.delivery import (
+    AttemptCompletion,
+    CompletionStatus,
+    Disposition,
+    EnqueueResult,
+    EventToInsert,
+    Lease,
+    NewDelivery,
+)
 from redrive.domain.envelope import payload_hash
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import Jitter, Policy
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.domain.units import HOUR, SECOND
-from redrive.ledger.base import Accept, Publish
+from redrive.ledger.base import EnqueueRequest, PublishRequest
 from redrive.ledger.opening import create, open_ledger
 from redrive.ledger.sqlite import reserve
-from redrive.ledger.sqlite.fair import Turns
+from redrive.ledger.sqlite.fair import SqliteRotation
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations as registry
-from redrive.ledger.tables.history import State
+from redrive.ledger.tables.history import DeliveryStateRecord
 from redrive.ledger.tx import Tx
 
 START = 1_800_000_000 * SECOND
@@ -120,8 +128,10 @@ class Desk:
             **more,
         )
 
-    def enqueue(self, key: str, body: bytes = b"{}", **more: Any) -> Enqueued:
-        made: list[Enqueued] = self.ledger.take(Accept("library", "tests", [self.item(key, body, **more)]), {})
+    def enqueue(self, key: str, body: bytes = b"{}", **more: Any) -> EnqueueResult:
+        made: list[EnqueueResult] = self.ledger.take(
+            EnqueueRequest("library", "tests", [self.item(key, body, **more)]), {}
+        )
         return made[0]
 
     def publish(self, key: str, destinations: Sequence[str], event_type: str = "order.paid", **more: Any) -> list[int]:
@@ -144,8 +154,8 @@ class Desk:
         ]
         if self.dialect == "postgresql":
             self._subscribe(tenant, destinations, event_type, policy, scope)
-        new = NewEvent(event, key, event_type, tenant, body, digest, JSON)
-        made = self.ledger.take(Publish("library", "tests", [new], lambda tx, events: [fan_out]), {})[0]
+        new = EventToInsert(event, key, event_type, tenant, body, digest, JSON)
+        made = self.ledger.take(PublishRequest("library", "tests", [new], lambda tx, events: [fan_out]), {})[0]
         return [delivery.seq for delivery in made.deliveries]
 
     def _subscribe(self, tenant: str, names: Sequence[str], event_type: str, policy: Policy, scope: str | None) -> None:
@@ -173,7 +183,9 @@ class Desk:
 
         def operation(tx: Any, now: int) -> list[Lease]:
             if tx.dialect == "sqlite":
-                return reserve.reserve(tx, now, self.worker, numbers, Wants(limit), lease_us, Turns(), solo=solo).leases
+                return reserve.reserve(
+                    tx, now, self.worker, numbers, LaneDemand(limit), lease_us, SqliteRotation(), solo=solo
+                ).leases
             array = "{" + ",".join(map(str, numbers)) + "}"
             params = (self.worker, array, limit, 0, 0, lease_us, 0, False, solo, *["{}"] * 9, None)
             return [Lease._make(row[:23]) for row in tx.rows(sql("reserve"), params) if row[0] is not None]
@@ -181,8 +193,8 @@ class Desk:
         leases: list[Lease] = self.ledger.transact_sync(operation)
         return leases
 
-    def closing(self, lease: Lease, outcome: Outcome, u: float = 0.5) -> Closing:
-        return Closing(
+    def closing(self, lease: Lease, outcome: Outcome, u: float = 0.5) -> AttemptCompletion:
+        return AttemptCompletion(
             seq=lease.seq,
             fence=lease.fence,
             generation=lease.generation,
@@ -194,11 +206,11 @@ class Desk:
             duration_us=12_500,
         )
 
-    def end(self, lease: Lease, outcome: Outcome) -> Closed:
+    def end(self, lease: Lease, outcome: Outcome) -> CompletionStatus:
         return self.end_all([self.closing(lease, outcome)])[0]
 
-    def end_all(self, closings: Sequence[Closing]) -> list[Closed]:
-        closed: list[Closed] = asyncio.run(self.ledger.close_attempts(self.worker, closings))
+    def end_all(self, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
+        closed: list[CompletionStatus] = asyncio.run(self.ledger.close_attempts(self.worker, closings))
         return closed
 
     def attempt(self, outcome: Outcome, seq: int | None = None) -> Lease:
@@ -285,8 +297,8 @@ class Desk:
         self.ledger.transact_sync(operation)
 
     def state(self, seq: int) -> dict[str, Any]:
-        (row,) = self.ask(f"SELECT {', '.join(State._fields)} FROM @delivery_state WHERE seq = ?", seq)
-        return dict(zip(State._fields, row, strict=True))
+        (row,) = self.ask(f"SELECT {', '.join(DeliveryStateRecord._fields)} FROM @delivery_state WHERE seq = ?", seq)
+        return dict(zip(DeliveryStateRecord._fields, row, strict=True))
 
 
 class Churn:

@@ -19,8 +19,8 @@ from tests.contract.harness import DELIVERED, JOB, LEASE, work
 from tests.contract.sqlite_subject import ENVIRONMENT
 from tests.services import python
 
-from redrive.domain.delivery import Closed, Closing, Decided
-from redrive.domain.ports import Wants
+from redrive.domain.delivery import AcceptResult, AttemptCompletion, CompletionStatus
+from redrive.domain.ports import LaneDemand
 from redrive.errors import RedriveError
 from redrive.ledger.sqlite import enqueue
 from redrive.ledger.sqlite.checkpoint import checkpoint
@@ -85,12 +85,13 @@ def do_work(url: str, name: str, total: str, processes: str) -> dict[str, Any]:
                 break
             await asyncio.sleep(0.01)
         while await ledger.outstanding([JOB]):
-            leases = (await ledger.claim(worker, [JOB], Wants(17), LEASE)).leases
+            leases = (await ledger.claim(worker, [JOB], LaneDemand(17), LEASE)).leases
             executed += [f"{lease.delivery_id.hex()}:{lease.fence}" for lease in leases]
             closings = [
-                Closing(x.seq, x.fence, x.generation, x.attempt, x.started_at, 0, DELIVERED, 0.0, 1) for x in leases
+                AttemptCompletion(x.seq, x.fence, x.generation, x.attempt, x.started_at, 0, DELIVERED, 0.0, 1)
+                for x in leases
             ]
-            assert set(await ledger.close_attempts(worker, closings)) <= {Closed.APPLIED}
+            assert set(await ledger.close_attempts(worker, closings)) <= {CompletionStatus.APPLIED}
         return executed
 
     ledger = SqliteLedger(url, ENVIRONMENT)
@@ -100,7 +101,7 @@ def do_work(url: str, name: str, total: str, processes: str) -> dict[str, Any]:
 
         def accept(tx: RawTx, now: int, items: list[Any] = items) -> int:
             made = enqueue.accept(tx, now, items, path="library", producer=name)
-            return sum(one.decided is Decided.CREATED for one in made)
+            return sum(one.decided is AcceptResult.CREATED for one in made)
 
         created += ledger.transact_sync(accept)
     executed = asyncio.run(execute(ledger))

@@ -23,9 +23,18 @@ from tests.contract.harness import (
 )
 from tests.contract.sqlite_files import new_ledger
 
-from redrive.domain.delivery import Closed, Closing, Disposition, Enqueued, Lease, NewDelivery, NewEvent, Published
+from redrive.domain.delivery import (
+    AttemptCompletion,
+    CompletionStatus,
+    Disposition,
+    EnqueueResult,
+    EventToInsert,
+    Lease,
+    NewDelivery,
+    PublishResult,
+)
 from redrive.domain.outcome import Outcome
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.ledger.sqlite import enqueue
 from redrive.ledger.sqlite.clock import LedgerClock
 from redrive.ledger.sqlite.ledger import SqliteLedger
@@ -50,8 +59,8 @@ def ledger_clock(host: HostClock) -> LedgerClock:
 class SqliteSubject(SqliteLedger):
     """The embedded ledger, with what the suite asks of it beside."""
 
-    async def accept(self, items: Sequence[NewDelivery], path: str, producer: str, fail: bool) -> list[Enqueued]:
-        def operation(tx: RawTx, now: int) -> list[Enqueued]:
+    async def accept(self, items: Sequence[NewDelivery], path: str, producer: str, fail: bool) -> list[EnqueueResult]:
+        def operation(tx: RawTx, now: int) -> list[EnqueueResult]:
             made = enqueue.accept(tx, now, items, path=path, producer=producer)
             if fail:
                 raise Fault
@@ -59,8 +68,8 @@ class SqliteSubject(SqliteLedger):
 
         return await self.transact(operation)
 
-    async def accept_event(self, event: NewEvent, fan_out: Sequence[NewDelivery], fail: bool) -> Published:
-        def operation(tx: RawTx, now: int) -> Published:
+    async def accept_event(self, event: EventToInsert, fan_out: Sequence[NewDelivery], fail: bool) -> PublishResult:
+        def operation(tx: RawTx, now: int) -> PublishResult:
             (made,) = enqueue.accept_events(tx, now, [(event, fan_out)], path="library", producer="tests")
             if fail:
                 raise Fault
@@ -175,17 +184,17 @@ def accept(subject: SqliteSubject, *keys: str, **fields: Any) -> None:
 
 def reserve(subject: SqliteSubject, limit: int = 100) -> list[Lease]:
     """Reserve for worker 1."""
-    return asyncio.run(subject.claim(1, [JOB], Wants(limit), LEASE)).leases
+    return asyncio.run(subject.claim(1, [JOB], LaneDemand(limit), LEASE)).leases
 
 
-def close(subject: SqliteSubject, ends: Sequence[tuple[Lease, Outcome]]) -> list[Closed]:
+def close(subject: SqliteSubject, ends: Sequence[tuple[Lease, Outcome]]) -> list[CompletionStatus]:
     """One batch of closings."""
     return asyncio.run(subject.close_attempts(1, [closing_of(lease, outcome) for lease, outcome in ends]))
 
 
-def closing_of(x: Lease, outcome: Outcome) -> Closing:
+def closing_of(x: Lease, outcome: Outcome) -> AttemptCompletion:
     """How a lease ended."""
-    return Closing(x.seq, x.fence, x.generation, x.attempt, x.started_at, x.deferrals, outcome, 0.0, 1)
+    return AttemptCompletion(x.seq, x.fence, x.generation, x.attempt, x.started_at, x.deferrals, outcome, 0.0, 1)
 
 
 def everything(subject: SqliteSubject) -> dict[str, list[Row]]:

@@ -16,7 +16,7 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
 from redrive.domain.units import HOUR
 from redrive.errors import Forbidden, InvalidInput, NotFound, Unauthenticated
-from redrive.ledger.queries.filters import AuditFilter, DeadFilter, DeliveryFilter
+from redrive.ledger.queries.filters import AuditFilter, DeadLetterFilter, DeliveryFilter
 from redrive.operations.audit import Audit
 from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing
@@ -37,8 +37,8 @@ def test_a_token_stands_for_its_actor_and_is_kept_as_a_digest_alone(desk: Desk) 
     secret, view = tokens.create(
         "ada", Role.OPERATOR, tenants=["zoe", "acme"], event_types=["order.**"], actor="root@host"
     )
-    actor = tokens.actor(secret)
-    for one in (actor, tokens.actor(tokens.sign_in(secret), source="console")):
+    actor = tokens.authenticate(secret)
+    for one in (actor, tokens.authenticate(tokens.sign_in(secret), source="console")):
         assert (one.tenants, one.event_types) == ({"acme", "zoe"}, {"order.**"})
     assert (actor, actor.role, actor.source) == ("ada", Role.OPERATOR, "api")
     assert tokens.list() == [view]
@@ -49,7 +49,7 @@ def test_a_token_stands_for_its_actor_and_is_kept_as_a_digest_alone(desk: Desk) 
     assert secret not in stored
     for wrong in (secret[:-1], "", "redrive_", "é\ud800"):
         with pytest.raises(Unauthenticated, match="unknown"):
-            tokens.actor(wrong)
+            tokens.authenticate(wrong)
 
 
 @pytest.mark.promise("tokens")
@@ -57,23 +57,23 @@ def test_a_session_ends_with_its_token_and_with_its_time(desk: Desk) -> None:
     tokens = Tokens(desk.ledger)
     secret, view = tokens.create("ada", Role.ADMIN, lasts_us=SESSION + 2 * HOUR)
     first, second = tokens.sign_in(secret), tokens.sign_in(secret)
-    assert tokens.actor(first, source="console") == "ada"
+    assert tokens.authenticate(first, source="console") == "ada"
     with pytest.raises(Unauthenticated):
-        tokens.actor(first)  # a session opens the console, and no API
+        tokens.authenticate(first)  # a session opens the console, and no API
     with pytest.raises(Unauthenticated):
         tokens.sign_in(first)
     tokens.sign_out(first)
     with pytest.raises(Unauthenticated, match="session was revoked"):
-        tokens.actor(first, source="console")
+        tokens.authenticate(first, source="console")
     tokens.revoke(view.id, reason="lost", actor="ben")
     with pytest.raises(Unauthenticated, match="revoked"):
-        tokens.actor(second, source="console")
+        tokens.authenticate(second, source="console")
     with pytest.raises(Unauthenticated, match="token was revoked"):
         tokens.sign_in(secret)
     short, _ = tokens.create("ada", Role.ADMIN, lasts_us=HOUR)
     session = tokens.sign_in(short)
     desk.pass_time(HOUR)
-    for act in (lambda: tokens.actor(session, source="console"), lambda: tokens.sign_in(short)):
+    for act in (lambda: tokens.authenticate(session, source="console"), lambda: tokens.sign_in(short)):
         with pytest.raises(Unauthenticated, match="expired"):
             act()
 
@@ -81,16 +81,16 @@ def test_a_session_ends_with_its_token_and_with_its_time(desk: Desk) -> None:
 @pytest.mark.promise("tokens", "console-closed")
 def test_a_link_signs_in_once_and_within_the_hour(desk: Desk) -> None:
     tokens = Tokens(desk.ledger)
-    link, late = tokens.link("ada", Role.ADMIN), tokens.link("ada", Role.ADMIN)
+    link, late = tokens.create_sign_in_link("ada", Role.ADMIN), tokens.create_sign_in_link("ada", Role.ADMIN)
     session = tokens.sign_in(link)
     with pytest.raises(Unauthenticated, match="already used"):
         tokens.sign_in(link)
     desk.pass_time(LINK)
-    assert tokens.actor(session, source="console").role is Role.ADMIN
+    assert tokens.authenticate(session, source="console").role is Role.ADMIN
     with pytest.raises(Unauthenticated, match="expired"):
         tokens.sign_in(late)
     desk.pass_time(2 * SESSION)
-    tokens.sign_in(tokens.link("ada", Role.ADMIN))
+    tokens.sign_in(tokens.create_sign_in_link("ada", Role.ADMIN))
     assert desk.ask("SELECT count(*) FROM @operator_token") == [(2,)], "what has run out is taken away"
 
 
@@ -162,7 +162,7 @@ def test_a_redrive_of_others_work_is_not_there(desk: Desk) -> None:
     bury(desk, "zoe")
     plans, releases = Plans(desk.ledger), Releases(desk.ledger)
     both = plans.create(Selection(), reason="mended")
-    own = plans.create(Selection(DeadFilter(tenant="acme")), reason="mended") if both.selected == 1 else both
+    own = plans.create(Selection(DeadLetterFilter(tenant="acme")), reason="mended") if both.selected == 1 else both
     assert own.selected == 2
     ada = Actor("ada", Role.APPROVER, "api", frozenset({"acme"}))
     assert plans.list(actor=ada) == []
@@ -176,12 +176,12 @@ def test_a_redrive_of_others_work_is_not_there(desk: Desk) -> None:
         with pytest.raises(NotFound, match="replay rdr_"):
             act()
     plans.reject(both.id, reason="one by one", actor="ben")
-    mine = plans.create(Selection(DeadFilter(tenant="acme")), reason="mended", actor=ada)
+    mine = plans.create(Selection(DeadLetterFilter(tenant="acme")), reason="mended", actor=ada)
     releases.start(mine.id, actor=ada)
     assert [view.id for view in plans.list(actor=ada)] == [mine.id]
-    assert [view.id for view in releases.going_out(actor=ada)] == [mine.id]
-    assert releases.going_out(actor=Actor("eve", Role.ADMIN, "api", frozenset({"zoe"}))) == []
-    plans.create(Selection(DeadFilter(tenant="zoe")), reason="mended")
+    assert [view.id for view in releases.list_running(actor=ada)] == [mine.id]
+    assert releases.list_running(actor=Actor("eve", Role.ADMIN, "api", frozenset({"zoe"}))) == []
+    plans.create(Selection(DeadLetterFilter(tenant="zoe")), reason="mended")
     bury(desk, "acme", "another")
     counts_theirs = plans.create(Selection(), reason="mended")
     assert (counts_theirs.selected, counts_theirs.shown["left_out"]) == (1, {"elsewhere": 2})
@@ -197,16 +197,16 @@ def test_who_has_some_event_types_finds_counts_and_brings_back_their_work_alone(
     operations, plans = Operations(desk.ledger), Plans(desk.ledger)
     for chosen in ("order.paid", "order.*", "order.**", "*", "*.paid invoice.sent", "order.*.partial", "*.refund.**"):
         wanted = sorted(one for one in types if matches_any(map(EventFilter.parse, chosen.split()), one))
-        filters = DeadFilter(event_types=chosen.split())
-        assert sorted(str(one.event_type) for one in operations.dead(filters).items) == wanted
-        assert sum(one.count for one in operations.dead_counts(filters)) == len(wanted)
+        filters = DeadLetterFilter(event_types=chosen.split())
+        assert sorted(str(one.event_type) for one in operations.dead_letters(filters).items) == wanted
+        assert sum(one.count for one in operations.dead_letter_counts(filters)) == len(wanted)
         found = operations.search(DeliveryFilter(event_types=chosen.split())).items
         assert sorted(str(one.event_type) for one in found) == wanted
     ada = Actor("ada", Role.APPROVER, "api", None, frozenset({"order.**"}))
-    assert plans.look(Selection(), actor=ada).event_types == ("order.refund.partial", "order.paid")
+    assert plans.preview(Selection(), actor=ada).event_types == ("order.refund.partial", "order.paid")
     with pytest.raises(Forbidden):
-        plans.look(Selection(DeadFilter(event_type="invoice.sent")), actor=ada)
-    own = Selection(DeadFilter(event_types=("order.**",)))
+        plans.preview(Selection(DeadLetterFilter(event_type="invoice.sent")), actor=ada)
+    own = Selection(DeadLetterFilter(event_types=("order.**",)))
     mine = plans.create(own, reason="mended", actor=ada)
     assert (mine.selected, plans.diff(mine.id, actor=ada).new) == (2, 0)
     rest = plans.create(Selection(), reason="mended")

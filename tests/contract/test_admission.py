@@ -14,12 +14,12 @@ from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, Desk, opened
 from tests.wording import mentions
 
 from redrive.domain import identity
-from redrive.domain.delivery import Decided, Enqueued, NewDelivery
+from redrive.domain.delivery import AcceptResult, EnqueueResult, NewDelivery
 from redrive.domain.gates import Gate, GateKind, Limit, WhenFull
 from redrive.domain.policy import Policy
 from redrive.domain.units import HOUR, SECOND
 from redrive.errors import LedgerError
-from redrive.ledger.base import Accept
+from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.admission import DEFAULT_ROOM_US, MOST_ROOM_US, room_us, too_much
@@ -47,8 +47,8 @@ def allow(desk: Desk, gate: Gate, most: int, when_full: WhenFull = WhenFull.REFU
     desk.ledger.transact_sync(lambda tx, now: gates.set_limit(tx, now, gate, limit, actor="ada"))
 
 
-def take(desk: Desk, *items: NewDelivery) -> list[Enqueued]:
-    made: list[Enqueued] = desk.ledger.take(Accept("library", "tests", list(items)), {})
+def take(desk: Desk, *items: NewDelivery) -> list[EnqueueResult]:
+    made: list[EnqueueResult] = desk.ledger.take(EnqueueRequest("library", "tests", list(items)), {})
     return made
 
 
@@ -76,12 +76,12 @@ def test_a_tenant_s_due_asleep_held_and_retried_work_counts_and_nothing_else(des
     assert desk.hold("d1", True) == 1
     desk.enqueue("another tenant's", tenant="other", handler="job2")
     refused = desk.enqueue("one too many")
-    assert refused.decided is Decided.REFUSED
+    assert refused.decided is AcceptResult.REFUSED
     assert refused.refusal is not None
     assert refused.refusal[:4] == (ACME, 5, 5, 1)
     (lease,) = desk.reserve(routes=[("job", 1)])
-    assert desk.enqueue("room again").decided is Decided.CREATED, "what is being attempted does not wait"
-    assert desk.enqueue("full again").decided is Decided.REFUSED
+    assert desk.enqueue("room again").decided is AcceptResult.CREATED, "what is being attempted does not wait"
+    assert desk.enqueue("full again").decided is AcceptResult.REFUSED
     desk.end(lease, OK)
     assert desk.state(held)["hold"] == 1
 
@@ -89,11 +89,11 @@ def test_a_tenant_s_due_asleep_held_and_retried_work_counts_and_nothing_else(des
 def test_a_destination_s_ceiling_counts_one_flow_and_a_handler_s_all_of_its_own(desk: Desk) -> None:
     allow(desk, Gate(GateKind.DESTINATION, "bank"), 1)
     allow(desk, Gate(GateKind.HANDLER, "job2"), 2)
-    assert desk.enqueue("a", destination="bank").decided is Decided.CREATED
-    assert desk.enqueue("b", destination="bank").decided is Decided.REFUSED
-    assert desk.enqueue("c", destination="bank", tenant="other").decided is Decided.CREATED
-    assert desk.enqueue("d", destination="bank", handler="job2").decided is Decided.CREATED
-    assert desk.enqueue("e", destination="shop", handler="job2", delay_us=HOUR).decided is Decided.CREATED
+    assert desk.enqueue("a", destination="bank").decided is AcceptResult.CREATED
+    assert desk.enqueue("b", destination="bank").decided is AcceptResult.REFUSED
+    assert desk.enqueue("c", destination="bank", tenant="other").decided is AcceptResult.CREATED
+    assert desk.enqueue("d", destination="bank", handler="job2").decided is AcceptResult.CREATED
+    assert desk.enqueue("e", destination="shop", handler="job2", delay_us=HOUR).decided is AcceptResult.CREATED
     refused = desk.enqueue("f", handler="job2", tenant="third")
     assert refused.refusal is not None
     assert refused.refusal[:4] == (Gate(GateKind.HANDLER, "job2"), 2, 2, 1)
@@ -103,10 +103,10 @@ def test_a_destination_s_ceiling_counts_one_flow_and_a_handler_s_all_of_its_own(
 def test_envelope_versions_of_one_handler_count_together(desk: Desk) -> None:
     allow(desk, Gate(GateKind.HANDLER, "job"), 1)
     allow(desk, Gate(GateKind.DESTINATION, "bank"), 1)
-    assert desk.enqueue("old", handler="job2", destination="bank").decided is Decided.CREATED
-    assert desk.enqueue("new", handler="job2", destination="bank", envelope_version=2).decided is Decided.REFUSED
-    assert desk.enqueue("old", envelope_version=1).decided is Decided.CREATED
-    assert desk.enqueue("new", envelope_version=3).decided is Decided.REFUSED
+    assert desk.enqueue("old", handler="job2", destination="bank").decided is AcceptResult.CREATED
+    assert desk.enqueue("new", handler="job2", destination="bank", envelope_version=2).decided is AcceptResult.REFUSED
+    assert desk.enqueue("old", envelope_version=1).decided is AcceptResult.CREATED
+    assert desk.enqueue("new", envelope_version=3).decided is AcceptResult.REFUSED
 
 
 def test_what_an_older_release_accepted_counts_for_its_destination(desk: Desk) -> None:
@@ -120,8 +120,8 @@ def test_what_an_older_release_accepted_counts_for_its_destination(desk: Desk) -
             " VALUES (?, ?, ?, ?, 0, 2, 0, 0, 0, 0, 3, ?, 0)",
             *(seq, desk.now, route, flow, desk.now + HOUR),
         )
-    assert desk.enqueue("a", destination="bank").decided is Decided.REFUSED
-    assert desk.enqueue("b", handler="job2").decided is Decided.REFUSED
+    assert desk.enqueue("a", destination="bank").decided is AcceptResult.REFUSED
+    assert desk.enqueue("b", handler="job2").decided is AcceptResult.REFUSED
 
 
 # --- refused --------------------------------------------------------------------------------------------
@@ -134,13 +134,13 @@ def test_a_refused_call_leaves_nothing_but_a_count(desk: Desk) -> None:
     before = rows(desk)
     other = Policy(max_attempts=9, max_age=HOUR)
     results = take(desk, desk.item("a"), desk.item("b", policy=other), desk.item("c", policy=other))
-    assert [result.decided for result in results] == [Decided.REFUSED] * 3
+    assert [result.decided for result in results] == [AcceptResult.REFUSED] * 3
     assert results[0].refusal is not None
     assert results[0].refusal[:4] == (ACME, 2, 1, 2), "the one that is there already needs no room"
     assert rows(desk) == before
     assert counts(desk) == {"too_much_waiting": 1}
     taken = take(desk, desk.item("a"), desk.item("b", policy=other))
-    assert [result.decided for result in taken] == [Decided.DUPLICATE, Decided.CREATED]
+    assert [result.decided for result in taken] == [AcceptResult.DUPLICATE, AcceptResult.CREATED]
     assert desk.ask("SELECT count(*) FROM @policy")[0][0] == 2, "a policy that a refused call did not leave is stored"
 
 
@@ -149,8 +149,8 @@ def test_what_is_there_already_is_a_duplicate_however_much_waits(desk: Desk) -> 
     made = desk.enqueue("a")
     desk.publish("e", ["d1", "d2"])
     allow(desk, ACME, 1)
-    assert desk.enqueue("a") == Enqueued(made.seq, made.delivery_id, Decided.DUPLICATE)
-    assert desk.enqueue("a", b"[]").decided is Decided.CONFLICT
+    assert desk.enqueue("a") == EnqueueResult(made.seq, made.delivery_id, AcceptResult.DUPLICATE)
+    assert desk.enqueue("a", b"[]").decided is AcceptResult.CONFLICT
     assert len(desk.publish("e", ["d1", "d2"])) == 2
     assert desk.enqueue("b").refusal[2] == 2, "counted up to one more than the ceiling"  # type: ignore[index]
     assert counts(desk) == {"too_much_waiting": 1}
@@ -181,15 +181,15 @@ def test_a_call_larger_than_the_ceiling_is_told_that_it_never_fits(desk: Desk) -
     error = too_much(result.refusal, "enqueued")
     assert (error.retryable, error.retry_after_s, error.http_status, error.exit_status) == (False, None, 429, 1)
     assert "split it" in str(error.hint)
-    assert [r.decided for r in take(desk, desk.item("k0"), desk.item("k1"))] == [Decided.CREATED] * 2
+    assert [r.decided for r in take(desk, desk.item("k0"), desk.item("k1"))] == [AcceptResult.CREATED] * 2
 
 
 def test_a_cleared_ceiling_refuses_nothing(desk: Desk) -> None:
     allow(desk, ACME, 1)
     desk.enqueue("a")
-    assert desk.enqueue("b").decided is Decided.REFUSED
+    assert desk.enqueue("b").decided is AcceptResult.REFUSED
     desk.ledger.transact_sync(lambda tx, now: gates.set_limit(tx, now, ACME, Limit(), actor="ada"))
-    assert desk.enqueue("b").decided is Decided.CREATED
+    assert desk.enqueue("b").decided is AcceptResult.CREATED
 
 
 def test_room_is_expected_by_what_workers_did(desk: Desk) -> None:
@@ -253,7 +253,7 @@ def test_when_there_will_be_room_is_only_said_where_it_is_known(desk: Desk) -> N
     pausing.pause(ACME, reason="x")
     assert re.search(unknown, told(5)), "nobody knows when it is resumed"
     pausing.pause(ACME, reason="x", for_us=2 * MINUTE, replace=True)
-    opens = iso(pausing.board().pauses[0].until_at or 0)[:19]
+    opens = iso(pausing.active_pauses().pauses[0].until_at or 0)[:19]
     assert f"until {opens}Z" in told(pytest.approx(120, abs=0.1))
     assert "about 1 s" in told(1, handler="job2", tenant="other")
     pausing.resume(ACME, reason="x")
@@ -276,7 +276,7 @@ def test_expected_room_is_bounded() -> None:
 def test_what_goes_over_a_flagging_ceiling_is_accepted_marked_and_counted(desk: Desk) -> None:
     allow(desk, ACME, 2, WhenFull.FLAG)
     results = take(desk, *(desk.item(f"k{n}") for n in range(4)))
-    assert {result.decided for result in results} == {Decided.CREATED}
+    assert {result.decided for result in results} == {AcceptResult.CREATED}
     marks = desk.ask("SELECT seq, kind, at, reason FROM @transition ORDER BY seq")
     assert [mark[:3] for mark in marks] == [(result.seq, "over_ceiling", desk.now) for result in results[2:4]]
     assert mentions(marks[0][3], "tenant acme: 2", "limit 2")
@@ -286,7 +286,7 @@ def test_what_goes_over_a_flagging_ceiling_is_accepted_marked_and_counted(desk: 
     (flagged,) = shown[1:]
     assert flagged.kind == "over_ceiling"
     assert mentions(flagged.text, "queue depth", marks[0][3])
-    assert desk.enqueue("k3").decided is Decided.DUPLICATE
+    assert desk.enqueue("k3").decided is AcceptResult.DUPLICATE
     assert desk.ask("SELECT count(*) FROM @transition") == [(2,)]
     desk.attempt(OK)
     report = verify(desk.ledger)
@@ -333,7 +333,7 @@ def test_nothing_is_counted_where_no_ceiling_is_set(desk: Desk, monkeypatch: pyt
         monkeypatch.setattr("redrive.ledger.sqlite.admit._waiting", counting)
     else:
         desk.change("DROP FUNCTION @admit_1")
-    assert desk.enqueue("a").decided is Decided.CREATED
+    assert desk.enqueue("a").decided is AcceptResult.CREATED
     assert len(desk.publish("e", ["d1"])) == 1
     allow(desk, ACME, 5)
     with pytest.raises((AssertionError, LedgerError)):
@@ -361,14 +361,14 @@ def test_of_orders_in_one_statement_only_those_over_the_ceiling_are_refused(desk
         [desk.item("f")],
         [desk.item("g")],
     ]
-    orders = [Accept("library", "tests", items) for items in calls]
+    orders = [EnqueueRequest("library", "tests", items) for items in calls]
     policies = {p.version: p.spec() for p in (POLICY, strict)}
     made = desk.ledger.transact_sync(lambda tx, now: accept.take_all(tx, "test", orders, 0, policies))
     assert ["".join(sorted({result.decided.value[0] for result in results})) for results in made] == [
         *("r", "c", "r", "d", "c"),
         *("c", "c", "r"),
     ], "refused, created, duplicate, conflict by their first letters"
-    assert made[5][0].decided is Decided.CONFLICT
+    assert made[5][0].decided is AcceptResult.CONFLICT
     assert [results[0].refusal and results[0].refusal.gate.kind.label for results in made] == [
         *("tenant", None, "tenant", None, None),
         *(None, None, "tenant"),
@@ -409,8 +409,8 @@ def test_producers_at_once_overshoot_by_no_more_than_what_they_have_in_flight(de
     allow(desk, ACME, 20)
     with ThreadPoolExecutor(8) as threads:
         results = list(threads.map(lambda n: desk.enqueue(f"k{n}").decided, range(100)))
-    created = results.count(Decided.CREATED)
-    assert created + results.count(Decided.REFUSED) == 100
+    created = results.count(AcceptResult.CREATED)
+    assert created + results.count(AcceptResult.REFUSED) == 100
     assert 20 <= created <= 27
     assert counts(desk) == {"too_much_waiting": 100 - created}
 

@@ -25,12 +25,12 @@ from redrive.domain.identity import to_text
 from redrive.domain.policy import WEBHOOKS
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.errors import EnvironmentMismatch, InvalidInput, RedriveError
-from redrive.ledger.integrity.audit_chain import Checkpoint, Damage, read_checkpoints
+from redrive.ledger.integrity.audit_chain import Checkpoint, TamperingKind, read_checkpoints
 from redrive.ledger.records import span
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import GENESIS, append_audit, audit_digest
 from redrive.ledger.tx import Tx
-from redrive.operations.audit import Audit, AuditFilter, Change, csv_lines
+from redrive.operations.audit import Audit, AuditChange, AuditFilter, csv_lines
 
 ANN = Actor("ann@example.com", Role.ADMIN, "cli")
 Run = Callable[..., int]
@@ -78,8 +78,8 @@ def decide(app: Redrive, desk: Desk) -> str:
         url="https://hooks.example.com/t1ken",
         policy=replace(settings.policy, max_attempts=99, base=7 * SECOND),
     )
-    registry.change("books", changed, tenant="acme", actor=ANN, reason="they moved")
-    registry.change("books", replace(changed, headers=(("X-Shop", "e1ght"),)), tenant="acme", actor=ANN)
+    registry.update("books", changed, tenant="acme", actor=ANN, reason="they moved")
+    registry.update("books", replace(changed, headers=(("X-Shop", "e1ght"),)), tenant="acme", actor=ANN)
     registry.rotate_secret("books", "env:NEW", overlap_us=HOUR, tenant="acme", actor=ANN, reason="leaked")
     registry.disable("books", tenant="acme", actor=ANN, reason="maintenance")
     registry.enable("books", tenant="acme", actor=ANN, reason="over")
@@ -184,7 +184,7 @@ def test_a_test_of_a_destination_is_evidence(desk: Desk) -> None:
 # --- search and export --------------------------------------------------------------------------------
 
 
-def targets(items: list[Change]) -> list[str]:
+def targets(items: list[AuditChange]) -> list[str]:
     return [item.entry.target for item in items]
 
 
@@ -367,21 +367,21 @@ def insert_below(run: Run) -> None:
 
 
 DAMAGE = [
-    (edit, 4, Damage.EDITED),
-    (edit_the_role, 5, Damage.EDITED),
-    (remove, 4, Damage.REMOVED),
-    (remove_the_first, 1, Damage.REMOVED),
-    (reorder, 3, Damage.REORDERED),
-    (reorder_neighbours_at_the_end, 7, Damage.REORDERED),
-    (insert, 4, Damage.INSERTED),
-    (insert_below, 0, Damage.INSERTED),
+    (edit, 4, TamperingKind.EDITED),
+    (edit_the_role, 5, TamperingKind.EDITED),
+    (remove, 4, TamperingKind.REMOVED),
+    (remove_the_first, 1, TamperingKind.REMOVED),
+    (reorder, 3, TamperingKind.REORDERED),
+    (reorder_neighbours_at_the_end, 7, TamperingKind.REORDERED),
+    (insert, 4, TamperingKind.INSERTED),
+    (insert_below, 0, TamperingKind.INSERTED),
 ]
 
 
 @pytest.mark.promise("audit-damage-found", "audit-chained")
 @pytest.mark.parametrize(("harm", "entry", "how"), DAMAGE, ids=[harm.__name__ for harm, _, _ in DAMAGE])
 def test_the_first_wrong_entry_is_named_and_how(
-    desk: Desk, audit: Audit, harm: Callable[[Run], None], entry: int, how: Damage
+    desk: Desk, audit: Audit, harm: Callable[[Run], None], entry: int, how: TamperingKind
 ) -> None:
     write(desk, 8)
     assert audit.verify().ok
@@ -404,7 +404,7 @@ def test_an_entry_with_a_digest_of_its_own_is_found_too(desk: Desk, audit: Audit
 
     damage(desk, harm)
     (wrong,) = audit.verify().wrong
-    assert (wrong.entry, wrong.how) == (4, Damage.INSERTED)
+    assert (wrong.entry, wrong.how) == (4, TamperingKind.INSERTED)
 
 
 def rewrite(desk: Desk) -> None:
@@ -432,11 +432,11 @@ def test_a_checkpoint_shows_what_the_chain_cannot(desk: Desk, audit: Audit) -> N
     damage(desk, lambda run: run("DELETE FROM @audit WHERE audit > 6"))
     assert audit.verify().ok, "a chain without its end is a chain"
     (wrong,) = audit.verify("\n\n".join(kept)).wrong
-    assert (wrong.entry, wrong.how) == (7, Damage.TRUNCATED)
+    assert (wrong.entry, wrong.how) == (7, TamperingKind.TRUNCATED)
     assert mentions(wrong.message, "7 to 8", "missing", "end")
     write(desk, 5, first=20)
     (wrong,) = audit.verify("\n".join(reversed(kept))).wrong
-    assert (wrong.entry, wrong.how) == (5, Damage.REWRITTEN), "and more were written since"
+    assert (wrong.entry, wrong.how) == (5, TamperingKind.REWRITTEN), "and more were written since"
 
 
 @pytest.mark.promise("audit-damage-found")
@@ -448,7 +448,7 @@ def test_a_chain_that_was_written_anew_agrees_with_no_checkpoint(desk: Desk, aud
     rewrite(desk)
     assert audit.verify([first]).ok, "nothing up to there was changed"
     (wrong,) = audit.verify([last, first]).wrong
-    assert (wrong.entry, wrong.how) == (5, Damage.REWRITTEN)
+    assert (wrong.entry, wrong.how) == (5, TamperingKind.REWRITTEN)
 
 
 @pytest.mark.promise("audit-damage-found")
@@ -463,9 +463,9 @@ def test_a_checkpoint_tells_what_is_missing_where_the_rest_was_renumbered(desk: 
 
     damage(desk, harm)
     chain, checkpoint = audit.verify([kept]).wrong
-    assert (chain.entry, chain.how) == (3, Damage.EDITED)
+    assert (chain.entry, chain.how) == (3, TamperingKind.EDITED)
     assert "edited or removed" in chain.message
-    assert checkpoint.how is Damage.REMOVED
+    assert checkpoint.how is TamperingKind.REMOVED
     assert mentions(checkpoint.message, "entry 7", "1 fewer")
 
 

@@ -17,7 +17,7 @@ from tests.contract.redrive_support import sound
 from redrive import DestinationSettings, InvalidInput, Policy
 from redrive.api import Api
 from redrive.client import Client
-from redrive.console.server import Server
+from redrive.console.server import AsgiServer
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.recovery.resend import Resend
 
@@ -41,7 +41,7 @@ def add(here: Night, name: str, url: str = URL, tenant: str = "acme") -> None:
 def move(here: Night, name: str, url: str) -> None:
     here.desk.pass_time(SECOND)
     settings = here.app.destinations.get(name, tenant="acme").settings
-    here.app.destinations.change(name, replace(settings, url=url), tenant="acme")
+    here.app.destinations.update(name, replace(settings, url=url), tenant="acme")
     here.desk.pass_time(SECOND)
 
 
@@ -51,7 +51,7 @@ def deliver(here: Night, count: int) -> None:
 
 
 def preview(here: Night, selection: Resend = BACKFILL) -> tuple[int, Mapping[str, int]]:
-    survey = here.app.plans.look(selection)
+    survey = here.app.plans.preview(selection)
     return survey.selected, survey.left_out
 
 
@@ -120,7 +120,7 @@ def test_corrected_delivery_counts_as_received(here: Night) -> None:
     add(here, "invoices")
     (rejected,) = here.publish()
     here.work(INVALID)
-    here.app.letters.correct(rejected, {"n": 2}, reason="wrong amount")
+    here.app.dead_letters.correct(rejected, {"n": 2}, reason="wrong amount")
     here.work()
     add(here, "billing")
     assert preview(here) == (0, {"already_received": 1})
@@ -171,7 +171,7 @@ def test_overrides_require_a_backfill(option: str) -> None:
 @sqlite_only
 def test_client_cli_and_console_can_include_the_excluded_events(here: Night) -> None:
     remove_and_add_again(here)
-    server = Server(Api(here.app), "127.0.0.1", 0, only=True)
+    server = AsgiServer(Api(here.app), "127.0.0.1", 0, only=True)
     token, browser = here.token("ada"), here.browser()
     command = ("resend", "--backfill", "--destination", "billing", "-o", "json")
     query = {"destination": here.ids["billing"], "since": "1h", "backfill": "1"}
@@ -182,7 +182,7 @@ def test_client_cli_and_console_can_include_the_excluded_events(here: Night) -> 
             ({"include_received": True}, ("--include-received",), "received", 8),
         ):
             with Client(server.address, token) as client:
-                assert client.plans.look(replace(BACKFILL, **fields)).selected == selected
+                assert client.plans.preview(replace(BACKFILL, **fields)).selected == selected
             env = {"REDRIVE_LEDGER": server.address, "REDRIVE_TOKEN": token}
             assert ok(*command, *flags, env=env).json["selected"] == selected
             page = browser.get("/resends/new", params=query | {"include": include}).text

@@ -25,7 +25,7 @@ from redrive.domain.worker_report import DestinationTally, TenantTally, WorkerRe
 from redrive.ledger.lifecycle.worker_report import KEPT_US
 from redrive.ledger.limits import gates as stored
 from redrive.ledger.maintenance import gate_cleaner as gate_upkeep
-from redrive.worker.tally import Tally
+from redrive.worker.tally import WorkerStatistics
 
 RULES = BreakerRules(volume=10, open_us=30 * SECOND, open_most_us=100 * SECOND)
 GATE = Gate(GateKind.DESTINATION, "d")
@@ -110,7 +110,7 @@ def test_workers_that_see_a_destination_work_are_heard_before_its_breaker_opens(
     one = leased(line)
     for _ in range(4):
         for number, worker in enumerate(workers):
-            counts = Tally()
+            counts = WorkerStatistics()
             for seq in range(50 if number else 20):
                 lease = one._replace(seq=seq, destination="d", started_at=START)
                 counts.ended(lease, OK if number else BUSY, 1000)
@@ -141,7 +141,7 @@ def test_a_breaker_opens_only_once_every_worker_has_had_the_time_to_report(line:
 def test_the_breaker_of_a_silent_destination_does_not_wait_for_its_next_time_out(line: Line) -> None:
     """All slots wait for it: the next attempt ends 40 s later, which is longer than the window."""
     one = leased(line)
-    counts = Tally()
+    counts = WorkerStatistics()
     for seq in range(50):
         lease = one._replace(seq=seq, destination="d", started_at=START)
         counts.ended(lease, BUSY, 40 * SECOND)

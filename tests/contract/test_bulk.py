@@ -71,7 +71,7 @@ def test_retry_is_paced_oldest_first_and_grants_no_attempt(desk: Desk) -> None:
         assert (to_text("dlv", lease.delivery_id), lease.attempt) == (one, 2)
         desk.end(lease, BUSY)
         desk.pass_time(SECOND)
-    assert len(operations.dead().items) == 5
+    assert len(operations.dead_letters().items) == 5
     (entry,) = (entry for entry in operations.timeline(ids[0]) if entry.kind == "rescheduled")
     assert (entry.facts["actor"], entry.facts["reason"]) == ("ann", "fixed")
     assert set(desk.ask("SELECT actor, action, reason FROM @audit")) == {("ann", "deliveries.retried", "fixed")}

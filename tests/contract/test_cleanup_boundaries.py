@@ -50,7 +50,7 @@ def removable(swept: Swept, policies: dict[str, Any], cutoffs: list[datetime]) -
     keys = {}
     with swept.app(**policies) as app:
         for name in policies:
-            target = app.cleaning.target(name)
+            target = app.cleanup_policies.target(name)
             rows = target.rows(app.sweeps.policy(name))
             with target.reading() as db:
                 for cutoff in cutoffs:

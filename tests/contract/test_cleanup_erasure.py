@@ -161,7 +161,7 @@ def test_an_uncommitted_hold_wins_the_race_with_erasure(swept_postgres: Swept) -
 def test_jobs_are_enqueued_once_if_and_only_if_the_deletion_commits(swept: Swept, monkeypatch: Any) -> None:
     add_files(swept)
     with swept.app(notes=PLAIN | AFTER_DELETE) as app:
-        jobs, target, policy = record_jobs(app), app.cleaning.target("notes"), app.sweeps.policy("notes")
+        jobs, target, policy = record_jobs(app), app.cleanup_policies.target("notes"), app.sweeps.policy("notes")
         sweep = app.sweeps.run("notes", AT).id
         deliveries, rows = [view.delivery for view in app.sweeps.tenants(sweep)], target.rows(policy)
         with target.trying() as db:  # rolled back

@@ -158,7 +158,7 @@ def test_what_no_worker_can_do_is_left_for_hours_and_ends_as_a_dead_letter_that_
     assert 3 * HOUR < clock() - begun < 5 * HOUR
     assert [(one.disposition, one.last_error) for one in ended] == [
         ("dead", "redrive.cleanup.cleaner.UnknownPolicy"),
-        ("dead", "redrive.cleaning.RetentionNotSet"),
+        ("dead", "redrive.cleanup_policies.RetentionNotSet"),
     ]
 
 
@@ -170,7 +170,7 @@ def test_a_large_tenant_is_divided_in_short_transactions(swept: Swept, monkeypat
     swept.do(*(f"INSERT INTO note VALUES ({number}, 'acme', '{OLD}')" for number in range(5)))
     listed: list[int] = []
     with swept.app(notes={**NOTES, "partition": 2}) as app:
-        rule, target = app.sweeps.policy("notes"), app.cleaning.target("notes")
+        rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
         now = app.ledger.estimate()
         sweep = admission.admit(target, rule, now, lambda: now, lambda found: listed.append(len(found)))
         assert (listed, app.sweeps.show(sweep).partitions) == ([1, 1, 1], 3)

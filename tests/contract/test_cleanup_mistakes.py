@@ -196,8 +196,8 @@ def test_sqlite_does_not_scan_holds_or_children_for_each_row(tmp_path: Path, opt
         "CREATE TABLE tag (label TEXT UNIQUE, tenant TEXT, number INTEGER, UNIQUE (tenant, number))",
         "INSERT INTO tag SELECT id * 2, tenant, id * 2 FROM note",
     )
-    with swept.app(notes=NOTES | options) as app, app.cleaning.target("notes").reading() as db:
-        rows = app.cleaning.target("notes").rows(app.sweeps.policy("notes"))
+    with swept.app(notes=NOTES | options) as app, app.cleanup_policies.target("notes").reading() as db:
+        rows = app.cleanup_policies.target("notes").rows(app.sweeps.policy("notes"))
         db.connection.set_progress_handler(lambda: steps.append(1), size)
         assert survey(db, rows, 1_700_000_000_000_000).counts.held == size // 2
     swept.engine.dispose()

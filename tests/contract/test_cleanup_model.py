@@ -11,7 +11,7 @@ import sqlalchemy as sa
 from tests.acceptance.cli_rig import until
 from tests.contract.swept_support import HOLDS, POLICY, Swept
 
-from redrive.cleanup.survey import Survey, survey
+from redrive.cleanup.survey import SweepSurvey, survey
 from redrive.cleanup.tables import PARTITION
 
 pytestmark = pytest.mark.promise("sweep-keeps-what-is-held")
@@ -44,10 +44,10 @@ def notes(swept: Swept, columns: str, *values: Any) -> None:
     table(swept, "note", f"{ID}, tenant TEXT, at TIMESTAMP, {columns}", *rows, indexes=("tenant, at", "at"))
 
 
-def sweep(swept: Swept, policy: dict[str, Any], **others: dict[str, Any]) -> Survey:
+def sweep(swept: Swept, policy: dict[str, Any], **others: dict[str, Any]) -> SweepSurvey:
     """Run one policy to completion, and return the survey taken beforehand."""
     with swept.app(notes=policy, **others) as app:
-        view, target = app.sweeps.run("notes"), app.cleaning.target("notes")
+        view, target = app.sweeps.run("notes"), app.cleanup_policies.target("notes")
         rows = target.rows(app.sweeps.policy("notes"))
         with target.reading() as db:
             found = survey(db, rows, view.cutoff_at)
@@ -145,7 +145,7 @@ def test_references_and_unexpired_children_block_only_their_own_row(swept: Swept
     table(swept, "invoice", "note INTEGER REFERENCES note", (2,), indexes=("note",))
     sweep(swept, NOTES, lines={**UNTENANTED, "table": "line", "keep": "10y"})
     assert (swept.notes(), swept.notes("line")) == ([1, 2], [1])
-    with swept.app(notes=NOTES) as app, app.cleaning.target("notes").reading() as db:
+    with swept.app(notes=NOTES) as app, app.cleanup_policies.target("notes").reading() as db:
         assert db.execute(sa.select(PARTITION.c.bounds)).scalar_one()["blocked_by"] == {"line": 1, "invoice": 1}
 
 

@@ -128,7 +128,7 @@ def test_an_inherited_hold_table_is_guarded_by_tenant_if_possible(swept: Swept, 
     notes(swept, "ticket INTEGER REFERENCES ticket", 2, 3, 4)
     policy = {**NOTES, "tenant": tenant}
     with swept.app(notes=policy, tickets=TICKETS) as app:
-        graph = app.cleaning.target("notes").rows(app.sweeps.policy("notes")).graph
+        graph = app.cleanup_policies.target("notes").rows(app.sweeps.policy("notes")).graph
     assert graph.guards == [Holds("hold", tenant=guarded_by)]
     assert {source[:3] for source in graph.inherited_holds} == {("note", ("ticket",), "ticket")}
     sweep(swept, policy, tickets=TICKETS)

@@ -267,7 +267,7 @@ def test_a_row_that_a_trigger_keeps_is_not_archived(swept: Swept) -> None:
 
 
 def run_batch(app: Redrive, sweep: str, tenant: str, size: int) -> Any:
-    target, policy = app.cleaning.target("notes"), app.sweeps.policy("notes")
+    target, policy = app.cleanup_policies.target("notes"), app.sweeps.policy("notes")
     delivery = next(view.delivery for view in app.sweeps.tenants(sweep) if view.tenant == tenant)
     rows = target.rows(policy)
     with target.writing() as db:

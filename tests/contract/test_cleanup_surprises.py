@@ -171,7 +171,7 @@ def test_so_would_a_hold_on_trial_which_gives_up_before(swept_postgres: Swept) -
     names = "'deadlock_timeout', 'lock_timeout'"
     waits = sa.text(f"SELECT CAST(setting AS integer) FROM pg_settings WHERE name IN ({names}) ORDER BY name")
     with swept_postgres.app(notes=NOTES) as app:
-        with app.cleaning.target("notes").trying() as db:
+        with app.cleanup_policies.target("notes").trying() as db:
             deadlock, lock = db.scalars(waits)
         assert 0 < lock < deadlock
         with swept_postgres.engine.begin() as db:
@@ -185,7 +185,7 @@ def test_so_would_a_hold_on_trial_which_gives_up_before(swept_postgres: Swept) -
 def test_a_report_is_of_one_moment_though_its_connection_had_been_closed(swept_postgres: Swept) -> None:
     swept_postgres.make()
     with swept_postgres.app(notes=NOTES) as app:
-        target = app.cleaning.target("notes")
+        target = app.cleanup_policies.target("notes")
         with target.reading() as db:
             session = db.scalar(sa.text("SELECT pg_backend_pid()"))
         swept_postgres.do(f"SELECT pg_terminate_backend({session})")

@@ -22,7 +22,7 @@ from tests.contract.harness import (
     work,
 )
 
-from redrive.domain.delivery import Closed, Disposition
+from redrive.domain.delivery import CompletionStatus, Disposition
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import OnUnknown
 from redrive.domain.units import DAY, HOUR, SECOND
@@ -34,7 +34,7 @@ def test_a_success_ends_the_delivery_with_one_attempt_row(bench: Bench, outcome:
     made = bench.enqueue()
     lease = bench.lease()
     bench.advance(SECOND)
-    assert bench.close(lease, outcome) is Closed.APPLIED
+    assert bench.close(lease, outcome) is CompletionStatus.APPLIED
     state = bench.state(made.seq)
     assert (state.disposition, state.attempt, state.fence) == (stands, 1, 1)
     assert (state.leased_by, state.leased_until, state.started_at) == (None, None, None)
@@ -276,9 +276,9 @@ def test_a_batch_answers_each_closing_in_order_and_each_stands_alone(bench: Benc
     missing = leases[6]._replace(seq=999)
     results = bench.close_all(list(zip([*leases[:6], missing], ends, strict=True)))
     assert results == [
-        Closed.LATE_ACCEPTED,
-        *[Closed.APPLIED] * 5,
-        Closed.MISSING,
+        CompletionStatus.LATE_ACCEPTED,
+        *[CompletionStatus.APPLIED] * 5,
+        CompletionStatus.MISSING,
     ]
     assert [bench.standing(lease.seq).label for lease in leases] == [
         "delivered", "waiting", "dead", "no_op", "waiting", "delivered", "leased",
@@ -291,9 +291,9 @@ def test_one_bad_success_in_a_batch_does_not_undo_the_others(bench: Bench) -> No
     leases = bench.reserve()
     bench.close(leases[1], DELIVERED)
     assert bench.close_all([(lease, DELIVERED) for lease in leases]) == [
-        Closed.APPLIED,
-        Closed.ALREADY,
-        Closed.APPLIED,
+        CompletionStatus.APPLIED,
+        CompletionStatus.ALREADY,
+        CompletionStatus.APPLIED,
     ]
     assert [len(bench.attempts(lease.seq)) for lease in leases] == [1, 1, 1]
 
@@ -331,7 +331,11 @@ def test_an_excerpt_is_kept_where_an_operator_turned_it_on(bench: Bench, kind: O
 def test_the_same_lease_twice_in_a_batch_is_closed_once(bench: Bench) -> None:
     made = bench.enqueue()
     lease = bench.lease()
-    assert bench.close_all([(lease, DELIVERED)] * 3) == [Closed.APPLIED, Closed.ALREADY, Closed.ALREADY]
+    assert bench.close_all([(lease, DELIVERED)] * 3) == [
+        CompletionStatus.APPLIED,
+        CompletionStatus.ALREADY,
+        CompletionStatus.ALREADY,
+    ]
     assert len(bench.attempts(made.seq)) == 1
 
 
@@ -368,7 +372,7 @@ def test_cancelling_leased_work_is_a_request_and_delivered_wins(
     lease = bench.lease()
     bench.cancel(made.seq)
     assert bench.standing(made.seq) is Disposition.LEASED
-    assert bench.close(lease, outcome) is Closed.APPLIED
+    assert bench.close(lease, outcome) is CompletionStatus.APPLIED
     assert bench.standing(made.seq) is stands
     assert bench.dead_letters(made.seq) == []
     assert bench.outcomes(made.seq) == ([] if outcome is INTERRUPTED else [(outcome.kind, outcome.category)])
@@ -382,7 +386,7 @@ def test_a_success_wins_over_a_cancellation_when_it_is_late_too(bench: Bench, ou
     lease = bench.lease()
     bench.cancel(made.seq)
     bench.advance(LEASE)
-    assert bench.close(lease, outcome) is Closed.APPLIED
+    assert bench.close(lease, outcome) is CompletionStatus.APPLIED
     assert bench.standing(made.seq).label == outcome.kind
 
 

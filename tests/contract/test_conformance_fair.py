@@ -13,10 +13,10 @@ from tests.contract.fair_support import JOB, Line, destinations, tenants
 from tests.contract.reads_support import BUSY, LEDGERS, SECOND, START, opened, place
 
 from redrive.domain import identity
-from redrive.domain.delivery import Lease, Stage
+from redrive.domain.delivery import Lease, QueueStage
 from redrive.domain.gates import GateKind
 from redrive.domain.policy import Policy
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.domain.units import MINUTE
 from redrive.ledger.integrity.verify import verify
 from redrive.worker.lanes import Lanes
@@ -196,12 +196,12 @@ def test_delayed_work_comes_in_order_once_it_is_due(line: Line) -> None:
     desk = line.desk
     delays = [5, 1, 4, 2, 3]
     seqs = [line.add(1, delay_us=delay * SECOND)[0] for delay in delays]
-    assert line.column("stage", seqs) == [Stage.ASLEEP] * 5
+    assert line.column("stage", seqs) == [QueueStage.ASLEEP] * 5
     claimed = line.claim(10)
     assert (claimed.leases, claimed.look_at) == ([], START + SECOND)
     desk.pass_time(6 * SECOND)
     fresh = line.add(1)
-    assert line.column("stage", fresh) == [Stage.IN_LINE]
+    assert line.column("stage", fresh) == [QueueStage.IN_LINE]
     served = [lease.seq for _ in range(6) for lease in line.take(1)]
     assert served == [seq for _, seq in sorted(zip(delays, seqs, strict=True))] + fresh
 
@@ -211,7 +211,7 @@ def test_a_retry_sleeps_until_it_is_due_and_then_takes_its_turn(line: Line) -> N
     (seq,) = line.add(1)
     lease = line.claim(1).leases[0]
     line.desk.end(lease, BUSY)
-    assert line.column("stage", [seq]) == [Stage.ASLEEP]
+    assert line.column("stage", [seq]) == [QueueStage.ASLEEP]
     claimed = line.claim(1)
     (due,) = line.column("available_at", [seq])
     assert (claimed.leases, claimed.look_at) == ([], due)
@@ -233,7 +233,7 @@ def test_what_is_in_line_and_not_due_is_put_to_sleep_and_hides_nobody(line: Line
     assert served == set(due)
     for _ in range(3):
         claimed = line.claim(100)
-    assert line.column("stage", later) == [Stage.ASLEEP] * 100
+    assert line.column("stage", later) == [QueueStage.ASLEEP] * 100
     assert claimed.look_at == START + MINUTE
     line.desk.pass_time(MINUTE)
     assert len(line.take(200)) == 100
@@ -288,7 +288,7 @@ def test_each_kind_gets_its_numbers_when_all_wait(line: Line) -> None:
         for tenant in "ab":
             waiting(line, lane, 20, tenant=tenant)
     for _ in range(3):
-        assert kinds(line, line.take(Wants(6, 1, 1))) == {0: 6, 1: 1, 2: 1}
+        assert kinds(line, line.take(LaneDemand(6, 1, 1))) == {0: 6, 1: 1, 2: 1}
 
 
 @pytest.mark.promise("retry-share")
@@ -306,7 +306,7 @@ def test_each_kind_gets_its_numbers_when_all_wait(line: Line) -> None:
 def test_what_one_kind_has_not_another_gets(line: Line, there: tuple[int, ...], expected: dict[int, int]) -> None:
     for lane in there:
         waiting(line, lane, 20)
-    got = kinds(line, line.take(Wants(6, 1, 1)))
+    got = kinds(line, line.take(LaneDemand(6, 1, 1)))
     if 0 not in there and len(there) == 2:
         assert sum(got.values()) == 8, "without fresh work nobody holds them down"
     else:
@@ -316,7 +316,7 @@ def test_what_one_kind_has_not_another_gets(line: Line, there: tuple[int, ...], 
 def test_a_few_fresh_ones_leave_the_rest_to_retries(line: Line) -> None:
     waiting(line, 0, 2)
     waiting_each(line, 1, ({"tenant": f"t{number}"} for number in range(200)))
-    assert kinds(line, line.take(Wants(6, 1, 1))) == {0: 2, 1: 6}
+    assert kinds(line, line.take(LaneDemand(6, 1, 1))) == {0: 2, 1: 6}
 
 
 def test_numbers_hold_over_all_handlers_together(line: Line) -> None:
@@ -325,7 +325,7 @@ def test_numbers_hold_over_all_handlers_together(line: Line) -> None:
     waiting(line, 1, 20, handler="other")
     for _ in range(4):  # each handler is the first to be looked at, in turn
         waiting(line, 0, 3)
-        got = kinds(line, line.take(Wants(6, 2, 0), routes=[JOB, ("other", 1)]))
+        got = kinds(line, line.take(LaneDemand(6, 2, 0), routes=[JOB, ("other", 1)]))
         assert got == {0: 6, 1: 2}
 
 
@@ -334,14 +334,14 @@ def test_fresh_work_that_is_kept_back_leaves_its_places_to_retries(line: Line) -
     waiting(line, 0, 50, tenant="paused")
     line.pause(GateKind.TENANT, "paused")
     waiting_each(line, 1, ({"tenant": f"t{number}"} for number in range(100)))
-    assert kinds(line, line.take(Wants(6, 1, 1))) == {1: 8}
+    assert kinds(line, line.take(LaneDemand(6, 1, 1))) == {1: 8}
 
 
 @pytest.mark.promise("retry-share")
 def test_a_lane_that_is_asked_again_charges_what_it_gives(line: Line) -> None:
     """Retries had their number first; there is less fresh work than there are places, so they get the rest."""
     retries, fresh = waiting(line, 1, 20), waiting(line, 0, 2)
-    leases = line.claim(Wants(6, 2)).leases
+    leases = line.claim(LaneDemand(6, 2)).leases
     assert kinds(line, leases) == {0: 2, 1: 6}
     assert {(lease.attempt, lease.fence) for lease in leases} == {(1, 1)}
     assert sum(line.column("attempt", retries + fresh)) == 8
@@ -358,7 +358,7 @@ def test_fresh_work_of_any_handler_comes_before_retries_of_another(line: Line) -
     waiting(line, 2, 60, handler="a", tenant="y")
     line.add(60, handler="b")
     for _ in range(4):
-        assert kinds(line, line.take(Wants(6, 1, 1), routes=[("a", 1), ("b", 1)])) == {0: 6, 1: 1, 2: 1}
+        assert kinds(line, line.take(LaneDemand(6, 1, 1), routes=[("a", 1), ("b", 1)])) == {0: 6, 1: 1, 2: 1}
 
 
 @pytest.mark.promise("retry-share")
@@ -417,6 +417,6 @@ def test_a_claim_is_full_while_anything_is_due(line: Line, seed: int) -> None:
     total = sum(len(waiting_each(line, lane, fields)) for lane, fields in each.items())
     while total:
         want = rng.choice((1, 3, 10, 64, 100))
-        got = len(line.take(Wants(want - want // 4, want // 4)))
+        got = len(line.take(LaneDemand(want - want // 4, want // 4)))
         assert got == min(want, total)
         total -= got

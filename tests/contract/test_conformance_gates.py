@@ -16,9 +16,9 @@ from tests.contract.fair_support import JOB, LASTING, LEASE, Line, destinations,
 from tests.contract.reads_support import LEDGERS, REFUSED, SECOND, SHUTDOWN, START, Desk, opened, place
 
 from redrive.domain import gates, identity
-from redrive.domain.delivery import Lease, Stage
+from redrive.domain.delivery import Lease, QueueStage
 from redrive.domain.gates import FOREVER, Breaker, GateKind
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.domain.units import HOUR, MINUTE
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.statements import sql
@@ -349,12 +349,12 @@ def test_what_is_attempted_alone_comes_alone(line: Line) -> None:
     line.pause(GateKind.TENANT, "t1")
     claimed = line.claim()
     assert ([lease.seq for lease in claimed.leases], claimed.solo) == (usual, True)
-    assert [lease.seq for lease in line.claim(Wants(1), solo=True).leases] == [alone[0]], "the oldest"
-    claimed = line.claim(Wants(5, 5, 5), solo=True)
+    assert [lease.seq for lease in line.claim(LaneDemand(1), solo=True).leases] == [alone[0]], "the oldest"
+    claimed = line.claim(LaneDemand(5, 5, 5), solo=True)
     assert {lease.seq for lease in claimed.leases} == {alone[2], alone[3]}
     assert claimed.closed
     assert not line.claim(routes=[("other", 1)]).solo
-    assert line.column("stage", later) == [Stage.SOLO]
+    assert line.column("stage", later) == [QueueStage.SOLO]
 
 
 # --- the policy of a later generation
@@ -386,7 +386,7 @@ def test_a_lease_carries_its_generations_policy(line: Line) -> None:
         )
 
     desk.ledger.transact_sync(redrive)
-    (lease,) = line.claim(Wants(0, 0, 1)).leases
+    (lease,) = line.claim(LaneDemand(0, 0, 1)).leases
     assert (lease.generation, lease.policy_version) == (1, changed.version)
 
 
@@ -446,7 +446,7 @@ def test_a_claim_takes_what_the_rules_allow_and_all_of_it(
             room[kind, name] = 0 if what == "broken" else 1
     waiting = dict(rows)
     for want in wants:
-        each = Wants(want - want // 4 - want // 5, want // 4, want // 5)
+        each = LaneDemand(want - want // 4 - want // 5, want // 4, want // 5)
         claimed = line.claim(each, routes=[(handler, 1)])
         while claimed.more and not claimed.leases:
             claimed = line.claim(each, routes=[(handler, 1)])

@@ -6,7 +6,7 @@ import pytest
 from tests.contract.bench import Bench
 from tests.contract.harness import DELIVERED, PATIENT, PERMANENT, START, Fault, delivery_of, event, work
 
-from redrive.domain.delivery import Decided, Disposition
+from redrive.domain.delivery import AcceptResult, Disposition
 from redrive.domain.units import DAY, HOUR, SECOND
 
 TABLES = ("identity", "delivery", "delivery_state", "event", "policy", "repeat", "repeat_count")
@@ -20,8 +20,8 @@ def counts(bench: Bench) -> dict[str, int]:
 def test_the_same_work_twice_is_one_delivery_and_the_second_call_says_so(bench: Bench) -> None:
     first = bench.enqueue()
     second = bench.enqueue()
-    assert first.decided is Decided.CREATED
-    assert second == first.__class__(first.seq, first.delivery_id, Decided.DUPLICATE)
+    assert first.decided is AcceptResult.CREATED
+    assert second == first.__class__(first.seq, first.delivery_id, AcceptResult.DUPLICATE)
     assert bench.rows("delivery") == 1
     assert bench.rows("delivery_state") == 1
 
@@ -34,7 +34,7 @@ def test_another_payload_under_the_same_identity_is_a_conflict_and_changes_nothi
     assert (second.seq, second.delivery_id, second.decided) == (
         first.seq,
         first.delivery_id,
-        Decided.CONFLICT,
+        AcceptResult.CONFLICT,
     )
     assert bench.everything(first.seq) == before
     assert bench.lease().payload == b"one"
@@ -46,7 +46,7 @@ def test_a_duplicate_of_finished_work_revives_nothing(bench: Bench, end: object)
     made = bench.enqueue()
     bench.close(bench.lease(), end)  # type: ignore[arg-type]
     before = bench.everything(made.seq)
-    assert bench.enqueue().decided is Decided.DUPLICATE
+    assert bench.enqueue().decided is AcceptResult.DUPLICATE
     assert bench.everything(made.seq) == before
     assert bench.reserve() == []
 
@@ -86,7 +86,7 @@ def test_a_batch_is_one_transaction_and_is_rolled_back_whole(bench: Bench) -> No
     with pytest.raises(Fault):
         bench.enqueue_all([work("a"), work("old"), work("b")], fail=True)
     assert counts(bench) == before
-    assert [one.decided for one in bench.enqueue_all([work("a"), work("b")])] == [Decided.CREATED] * 2
+    assert [one.decided for one in bench.enqueue_all([work("a"), work("b")])] == [AcceptResult.CREATED] * 2
 
 
 @pytest.mark.promise("publish-atomic")
@@ -95,7 +95,7 @@ def test_an_event_and_its_deliveries_are_one_transaction(bench: Bench) -> None:
     with pytest.raises(Fault):
         bench.publish(event(), ["dst_1", "dst_2"], fail=True)
     assert counts(bench) == before
-    assert bench.publish(event(), ["dst_1", "dst_2"]).decided is Decided.CREATED
+    assert bench.publish(event(), ["dst_1", "dst_2"]).decided is AcceptResult.CREATED
 
 
 @pytest.mark.promise("publish-bytes")
@@ -114,20 +114,20 @@ def test_an_events_payload_is_stored_once_and_reaches_each_delivery_byte_for_byt
 @pytest.mark.promise("fanout-frozen")
 def test_fan_out_is_frozen_at_the_first_publish(bench: Bench) -> None:
     first = bench.publish(event(), ["dst_1", "dst_2"])
-    assert [one.decided for one in first.deliveries] == [Decided.CREATED] * 2
+    assert [one.decided for one in first.deliveries] == [AcceptResult.CREATED] * 2
     again = bench.publish(event(), ["dst_2", "dst_3"])
-    assert again.decided is Decided.DUPLICATE
+    assert again.decided is AcceptResult.DUPLICATE
     assert [one.delivery_id for one in again.deliveries] == [one.delivery_id for one in first.deliveries]
-    assert {one.decided for one in again.deliveries} == {Decided.DUPLICATE}
+    assert {one.decided for one in again.deliveries} == {AcceptResult.DUPLICATE}
     assert bench.rows("delivery") == 2
     assert bench.repeats(first.deliveries[0].seq)[1] == 1
 
 
 @pytest.mark.promise("fanout-frozen")
 def test_a_fan_out_to_nobody_is_frozen_too(bench: Bench) -> None:
-    assert bench.publish(event()).decided is Decided.CREATED
+    assert bench.publish(event()).decided is AcceptResult.CREATED
     again = bench.publish(event(), ["dst_1"])
-    assert again.decided is Decided.DUPLICATE
+    assert again.decided is AcceptResult.DUPLICATE
     assert again.deliveries == ()
     assert bench.rows("delivery") == 0
 
@@ -137,7 +137,7 @@ def test_a_fan_out_to_nobody_is_frozen_too(bench: Bench) -> None:
 def test_an_event_with_another_payload_or_type_is_a_conflict(bench: Bench, other: object) -> None:
     first = bench.publish(event(), ["dst_1"])
     again = bench.publish(other, ["dst_1", "dst_2"])  # type: ignore[arg-type]
-    assert again.decided is Decided.CONFLICT
+    assert again.decided is AcceptResult.CONFLICT
     assert [one.seq for one in again.deliveries] == [first.deliveries[0].seq]
     (lease,) = bench.reserve(routes=[("webhook", 1)])
     assert (lease.payload, lease.event_type) == (event().payload, "order.paid")
@@ -151,7 +151,7 @@ def test_two_processes_that_accept_the_same_work_at_once_make_one_delivery(bench
         *(host.ledger.accept([work(f"k{n}")], "library", "p", False) for n in range(10) for host in hosts)
     )
     made = [one for batch in batches for one in batch]
-    assert [one.decided for one in made].count(Decided.CREATED) == 10
+    assert [one.decided for one in made].count(AcceptResult.CREATED) == 10
     assert len({one.seq for one in made}) == 10
     assert bench.rows("delivery") == 10
 
@@ -162,7 +162,7 @@ def test_one_event_published_by_two_processes_at_once_fans_out_once(bench: Bench
     fan_out = [delivery_of(source, "dst_1")]
     hosts = [bench, bench.host()]
     made = bench.together(*(host.ledger.accept_event(source, fan_out, False) for host in hosts))
-    assert sorted(one.decided for one in made) == [Decided.CREATED, Decided.DUPLICATE]
+    assert sorted(one.decided for one in made) == [AcceptResult.CREATED, AcceptResult.DUPLICATE]
     assert bench.rows("delivery") == 1
 
 

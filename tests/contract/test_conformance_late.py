@@ -20,7 +20,7 @@ from tests.contract.harness import (
     work,
 )
 
-from redrive.domain.delivery import Closed, Disposition
+from redrive.domain.delivery import CompletionStatus, Disposition
 from redrive.domain.outcome import Category, Flag, Outcome
 from redrive.domain.policy import OnUnknown
 from redrive.domain.units import SECOND
@@ -34,7 +34,7 @@ def test_a_close_after_expiry_and_before_the_reaper_is_valid_and_flagged_late(be
     made = bench.enqueue()
     lease = bench.lease()
     bench.advance(LEASE)
-    assert bench.close(lease, outcome) is Closed.APPLIED
+    assert bench.close(lease, outcome) is CompletionStatus.APPLIED
     (attempt,) = bench.attempts(made.seq)
     assert (attempt.outcome, attempt.flags) == (outcome.kind, Flag.LATE)
     assert bench.reap().expired_leases == 0
@@ -55,9 +55,9 @@ def test_the_same_end_again_is_already_done_and_changes_nothing(bench: Bench, ou
     """An ambiguous commit, retried."""
     made = bench.enqueue()
     lease = bench.lease()
-    assert bench.close(lease, outcome) is Closed.APPLIED
+    assert bench.close(lease, outcome) is CompletionStatus.APPLIED
     before = bench.everything(made.seq)
-    assert [bench.close(lease, outcome) for _ in range(3)] == [Closed.ALREADY] * 3
+    assert [bench.close(lease, outcome) for _ in range(3)] == [CompletionStatus.ALREADY] * 3
     assert bench.everything(made.seq) == before
 
 
@@ -72,9 +72,9 @@ def test_the_same_end_again_is_already_done_under_a_later_lease_too(bench: Bench
     before = bench.everything(made.seq)
     again = bench.close(old, outcome)
     if outcome is DELIVERED:
-        assert again is Closed.EVIDENCE
+        assert again is CompletionStatus.EVIDENCE
     else:
-        assert again is Closed.ALREADY
+        assert again is CompletionStatus.ALREADY
         assert bench.everything(made.seq) == before
 
 
@@ -84,7 +84,7 @@ def test_a_late_delivered_under_the_latest_fence_is_accepted_while_the_row_waits
     lease = bench.lease()
     bench.lose(lease)
     assert bench.standing(made.seq) is Disposition.WAITING
-    assert bench.close(lease, DELIVERED) is Closed.LATE_ACCEPTED
+    assert bench.close(lease, DELIVERED) is CompletionStatus.LATE_ACCEPTED
     state = bench.state(made.seq)
     assert (state.disposition, state.attempt, state.fence) == (Disposition.DELIVERED, 1, 1)
     assert bench.outcomes(made.seq) == [("unknown", "worker_lost")], "what was recorded stays"
@@ -100,7 +100,7 @@ def test_a_late_success_accepted_is_then_already_done(bench: Bench) -> None:
     bench.lose(lease)
     bench.close(lease, DELIVERED)
     before = bench.everything(made.seq)
-    assert bench.close(lease, DELIVERED) is Closed.ALREADY
+    assert bench.close(lease, DELIVERED) is CompletionStatus.ALREADY
     assert bench.everything(made.seq) == before
 
 
@@ -109,7 +109,7 @@ def test_a_late_no_op_is_accepted_as_one(bench: Bench) -> None:
     made = bench.enqueue()
     lease = bench.lease()
     bench.lose(lease)
-    assert bench.close(lease, NO_OP) is Closed.LATE_ACCEPTED
+    assert bench.close(lease, NO_OP) is CompletionStatus.LATE_ACCEPTED
     assert bench.standing(made.seq) is Disposition.NO_OP
 
 
@@ -121,12 +121,12 @@ def test_a_late_failure_is_evidence_and_moves_nothing(bench: Bench, outcome: Out
     lease = bench.lease()
     bench.lose(lease)
     before = bench.everything(made.seq)
-    assert bench.close(lease, outcome) is Closed.EVIDENCE
+    assert bench.close(lease, outcome) is CompletionStatus.EVIDENCE
     assert bench.everything(made.seq)[:3] == before[:3]
     (entry,) = bench.transitions(made.seq)
     assert (entry.kind, entry.fence) == (f"evidence_{outcome.kind}", 1)
     assert entry.category == outcome.category
-    assert bench.close(lease, outcome) is Closed.ALREADY
+    assert bench.close(lease, outcome) is CompletionStatus.ALREADY
     assert len(bench.transitions(made.seq)) == 1
 
 
@@ -139,9 +139,9 @@ def test_a_stale_fence_changes_no_disposition(bench: Bench, outcome: Outcome) ->
     bench.until_due(made.seq)
     current = bench.lease()
     state = bench.state(made.seq)
-    assert bench.close(old, outcome) in (Closed.EVIDENCE, Closed.ALREADY)
+    assert bench.close(old, outcome) in (CompletionStatus.EVIDENCE, CompletionStatus.ALREADY)
     assert bench.state(made.seq) == state
-    assert bench.close(current, DELIVERED) is Closed.APPLIED
+    assert bench.close(current, DELIVERED) is CompletionStatus.APPLIED
     assert bench.outcomes(made.seq) == [("unknown", "worker_lost"), ("delivered", "ok")]
 
 
@@ -152,7 +152,7 @@ def test_a_stale_fence_is_evidence_while_the_row_waits(bench: Bench) -> None:
     bench.lose(old)
     bench.until_due(made.seq)
     bench.close(bench.lease(), RETRYABLE)
-    assert bench.close(old, DELIVERED) is Closed.EVIDENCE
+    assert bench.close(old, DELIVERED) is CompletionStatus.EVIDENCE
     assert bench.standing(made.seq) is Disposition.WAITING
     assert bench.kinds(made.seq) == ["evidence_delivered"]
 
@@ -164,8 +164,8 @@ def test_a_fence_that_was_never_given_out_closes_nothing(bench: Bench, fence: in
     lease = bench.lease()
     state = bench.state(made.seq)
     forged = lease._replace(fence=fence)
-    assert bench.close(forged, DELIVERED, worker=bench.worker) is Closed.UNKNOWN_LEASE
-    assert bench.close(forged, OWN_FAULT, worker=bench.worker) is Closed.UNKNOWN_LEASE
+    assert bench.close(forged, DELIVERED, worker=bench.worker) is CompletionStatus.UNKNOWN_LEASE
+    assert bench.close(forged, OWN_FAULT, worker=bench.worker) is CompletionStatus.UNKNOWN_LEASE
     assert bench.everything(made.seq) == (state, [], [], [])
 
 
@@ -176,7 +176,7 @@ def test_a_late_delivered_on_a_dead_delivery_is_evidence_and_revives_nothing(ben
     lease = bench.lease()
     bench.close(lease, end)
     before = bench.everything(made.seq)
-    assert bench.close(lease, DELIVERED) is Closed.EVIDENCE
+    assert bench.close(lease, DELIVERED) is CompletionStatus.EVIDENCE
     assert bench.everything(made.seq)[:3] == before[:3]
     assert bench.standing(made.seq) is Disposition.DEAD
     assert [(t.kind, t.fence, t.at) for t in bench.transitions(made.seq)] == [("evidence_delivered", 1, START)]
@@ -187,7 +187,7 @@ def test_a_late_delivered_after_the_last_attempts_worker_was_lost_is_evidence(be
     made = bench.enqueue(policy=replace(PATIENT, max_attempts=1))
     lease = bench.lease()
     bench.lose(lease)
-    assert bench.close(lease, DELIVERED) is Closed.EVIDENCE
+    assert bench.close(lease, DELIVERED) is CompletionStatus.EVIDENCE
     assert bench.dead_letter(made.seq).cause == "worker_lost"
 
 
@@ -197,7 +197,7 @@ def test_nothing_leaves_delivered_by_a_later_report(bench: Bench) -> None:
     lease = bench.lease()
     bench.close(lease, DELIVERED)
     for outcome in (RETRYABLE, PERMANENT, NO_OP, UNKNOWN):
-        assert bench.close(lease, outcome) is Closed.EVIDENCE
+        assert bench.close(lease, outcome) is CompletionStatus.EVIDENCE
     assert bench.standing(made.seq) is Disposition.DELIVERED
     assert bench.outcomes(made.seq) == [("delivered", "ok")]
 
@@ -214,7 +214,7 @@ def test_extending_keeps_a_lease_that_is_held(bench: Bench) -> None:
     assert bench.state(made.seq).leased_until == START + 2 * LEASE - SECOND
     bench.advance(LEASE - SECOND)
     assert bench.reap().expired_leases == 0
-    assert bench.close(lease, DELIVERED) is Closed.APPLIED
+    assert bench.close(lease, DELIVERED) is CompletionStatus.APPLIED
     assert bench.attempts(made.seq)[0].flags == 0
 
 

@@ -14,7 +14,7 @@ from tests.contract.reads_support import BUSY, LEDGERS, OK, SECOND, SHUTDOWN, UN
 
 from redrive.domain.delivery import Lease
 from redrive.domain.gates import GateKind
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.ledger.opening import open_ledger
 
 
@@ -131,7 +131,7 @@ def test_a_place_that_was_given_away_returns_with_the_deliverys_next_lease(line:
     ((due,),) = desk.ask("SELECT available_at FROM @delivery_state WHERE seq = ?", seq)
     desk.now = due
     desk.change("UPDATE @delivery_state SET stage = 0 WHERE seq = ?", seq)
-    (again,) = line.claim(Wants(1, 1)).leases
+    (again,) = line.claim(LaneDemand(1, 1)).leases
     assert (again.seq, again.fence) == (seq, 2)
     assert line.extend(again) == set()
     desk.now = desk.now + 2 * LEASE
@@ -177,7 +177,7 @@ def test_never_one_over_whatever_happens(line: Line, seed: int) -> None:
         if act <= 2:
             lease_us = rng.choice((4, 10, 30)) * SECOND
             claimed = line.claim(
-                Wants(rng.randrange(1, 9), 2), worker=workers[who], ledger=ledgers[who], lease_us=lease_us
+                LaneDemand(rng.randrange(1, 9), 2), worker=workers[who], ledger=ledgers[who], lease_us=lease_us
             )
             held += [(lease, who) for lease in claimed.leases]
             claims += len(claimed.leases)
@@ -212,7 +212,7 @@ def test_never_one_over_with_claims_at_the_same_time(line: Line) -> None:
     by = [(desk.ledger if n % 2 else other, desk.register(f"c{n}")) for n in range(8)]
 
     async def once() -> list[tuple[Any, int, Lease]]:
-        claims = await asyncio.gather(*(ledger.claim(worker, [JOB], Wants(3), LEASE) for ledger, worker in by))
+        claims = await asyncio.gather(*(ledger.claim(worker, [JOB], LaneDemand(3), LEASE) for ledger, worker in by))
         return [(ledger, worker, one) for (ledger, worker), c in zip(by, claims, strict=True) for one in c.leases]
 
     for _ in range(8):

@@ -21,7 +21,7 @@ from tests.contract.harness import (
     work,
 )
 
-from redrive.domain.delivery import Closed, Disposition
+from redrive.domain.delivery import CompletionStatus, Disposition
 from redrive.domain.outcome import Outcome
 from redrive.domain.policy import Jitter, OnUnknown
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
@@ -145,9 +145,9 @@ def test_when_the_reaper_comes_first_the_finisher_is_fenced(bench: Bench) -> Non
     lease = bench.lease()
     bench.lose(lease)
     before = bench.state(made.seq)
-    assert bench.close(lease, RETRYABLE) is Closed.EVIDENCE
+    assert bench.close(lease, RETRYABLE) is CompletionStatus.EVIDENCE
     assert bench.state(made.seq) == before
-    assert bench.close(lease, DELIVERED) is Closed.LATE_ACCEPTED
+    assert bench.close(lease, DELIVERED) is CompletionStatus.LATE_ACCEPTED
 
 
 @pytest.mark.promise("reaper-fenced", "postgres-fenced")
@@ -309,7 +309,7 @@ def test_leased_work_past_its_deadline_is_left_to_its_lease(bench: Bench) -> Non
     bench.advance(2 * SECOND)
     assert not bench.overdue()
     assert bench.reap().expired_ages == 0
-    assert bench.close(lease, DELIVERED) is Closed.APPLIED
+    assert bench.close(lease, DELIVERED) is CompletionStatus.APPLIED
     assert bench.standing(made.seq) is Disposition.DELIVERED
 
 

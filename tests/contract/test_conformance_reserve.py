@@ -9,7 +9,7 @@ from tests.contract.bench import Bench
 from tests.contract.harness import DELIVERED, JOB, LEASE, PATIENT, RETRYABLE, START, delivery_of, event, work
 
 from redrive.domain import identity
-from redrive.domain.delivery import Disposition, Hold
+from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.units import DAY, HOUR, SECOND
 
 
@@ -113,7 +113,7 @@ def test_held_work_fills_no_claim_and_goes_on_when_released(bench: Bench) -> Non
     route = ("webhook", 1)
     assert [lease.destination for lease in bench.reserve(routes=[route])] == ["dst_2"]
     assert bench.next_due(route) is None
-    born_held = delivery_of(event("evt-2"), "dst_1")._replace(hold=Hold.DESTINATION_DISABLED, payload=b"{}")
+    born_held = delivery_of(event("evt-2"), "dst_1")._replace(hold=HoldReason.DESTINATION_DISABLED, payload=b"{}")
     bench.enqueue_all([born_held])
     assert bench.reserve(routes=[route]) == []
     bench.hold("dst_1", on=False)
@@ -202,5 +202,5 @@ def test_outstanding_means_leased_or_able_to_be(bench: Bench) -> None:
     assert outstanding()
     bench.close(lease, DELIVERED)
     assert not outstanding()
-    bench.enqueue("held", hold=Hold.DESTINATION_DISABLED)
+    bench.enqueue("held", hold=HoldReason.DESTINATION_DISABLED)
     assert not outstanding()

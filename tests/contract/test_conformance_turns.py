@@ -14,7 +14,7 @@ from tests.contract.fair_support import Line, destinations, tenants
 from tests.contract.reads_support import LEDGERS, SECOND, Desk, opened, place
 
 from redrive.domain.gates import GateKind
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 
 
 @pytest.fixture(params=LEDGERS)
@@ -126,7 +126,7 @@ def test_a_lane_that_is_asked_again_goes_on_where_it_was(line: Line) -> None:
     served: Counter[str] = Counter()
     for _ in range(20):
         line.add(1, tenant="fresh")
-        served += tenants(line.take(Wants(3, 1, 0)))
+        served += tenants(line.take(LaneDemand(3, 1, 0)))
     counts = [served[name] for name in names]
     assert max(counts) - min(counts) <= 1
 
@@ -141,7 +141,7 @@ def test_a_lane_that_is_asked_again_brings_nothing_twice(
     names = [f"t{number if own_flow else 0}" for number in range(fresh + retries)]
     seqs = line.add_each({"tenant": name} for name in names)
     line.change_state(seqs[fresh:], lane=1)
-    assert sorted(lease.seq for lease in line.claim(Wants(fresh + retries, first, 0)).leases) == seqs
+    assert sorted(lease.seq for lease in line.claim(LaneDemand(fresh + retries, first, 0)).leases) == seqs
 
 
 # --- any mixture
@@ -204,7 +204,7 @@ def test_whatever_waits_all_that_is_due_comes_once(line: Line, seed: int) -> Non
     while left and vain < 8:
         size = rng.choice((1, 2, 3, 8, 30, 200))
         retries = rng.randrange(size // 2) if size > 2 else 0
-        claimed = line.claim(Wants(size - retries, retries), worker=rng.choice(workers))
+        claimed = line.claim(LaneDemand(size - retries, retries), worker=rng.choice(workers))
         found = [lease.seq for lease in claimed.leases]
         assert len(found) == len(set(found)) <= size
         assert set(found) <= left

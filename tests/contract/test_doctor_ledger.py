@@ -18,7 +18,7 @@ from redrive.doctor.rules import ADVICE, Rule
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.units import HOUR, SECOND
-from redrive.ledger.queries.filters import DeadFilter
+from redrive.ledger.queries.filters import DeadLetterFilter
 from redrive.recovery.plans import Plans
 from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
@@ -223,7 +223,9 @@ def test_a_plan_that_nobody_goes_on_with_is_found(where: Path | str) -> None:
         desk.pass_time(2 * HOUR)
         assert stuck() == [("halted", f"redrive release resume {alone.id} --reason ...")]
         Releases(desk.ledger).end(alone.id, reason="planned anew")
-        plans.create(Selection(DeadFilter(destination="job", generation=0, ambiguous=False)), reason="x", actor="ann")
+        plans.create(
+            Selection(DeadLetterFilter(destination="job", generation=0, ambiguous=False)), reason="x", actor="ann"
+        )
         desk.pass_time(3 * HOUR)
         chosen = "--destination job --not-ambiguous --generation 0"
         assert stuck() == [("it expired", f"redrive plan create {chosen}")]

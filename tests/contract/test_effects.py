@@ -13,7 +13,7 @@ from tests.contract.reads_support import BUSY, LEDGERS, POLICY, REFUSED, UNSURE,
 from tests.contract.redrive_support import released, sound, stepped
 
 from redrive.domain import decide
-from redrive.domain.effect import Verdict
+from redrive.domain.effect import EffectVerdict
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
@@ -23,7 +23,7 @@ from redrive.ledger.integrity.verify import verify
 from redrive.ledger.lifecycle import dead_letter_log as deaths
 from redrive.ledger.queries import search, timeline
 from redrive.ledger.queries.ambiguity import effect_of
-from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
+from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import Count
 from redrive.ledger.stats import in_doubt as doubts
 from redrive.operations.operator_api import Operations
@@ -59,8 +59,8 @@ def test_lists_filters_and_histories_agree(desk: Desk) -> None:
 
     def look(tx: Any) -> None:
         views = search.search_deliveries(tx, DeliveryFilter(), limit=1000).items
-        letters = search.search_dead(tx, DeadFilter(state=None), limit=1000).items
-        assert {view.effect for view in [*views, *letters]} == set(Verdict)
+        letters = search.search_dead(tx, DeadLetterFilter(state=None), limit=1000).items
+        assert {view.effect for view in [*views, *letters]} == set(EffectVerdict)
         for view in views:
             seq = timeline.find(tx, view.id)
             history = effect_of(timeline.attempts(tx, seq), timeline.timeline(tx, seq))
@@ -69,9 +69,9 @@ def test_lists_filters_and_histories_agree(desk: Desk) -> None:
         for wanted in (True, False):
             chosen = search.search_deliveries(tx, DeliveryFilter(ambiguous=wanted), limit=1000).items
             assert chosen == [view for view in views if view.ambiguous is wanted]
-            found = search.search_dead(tx, DeadFilter(state=None, ambiguous=wanted), limit=1000).items
+            found = search.search_dead(tx, DeadLetterFilter(state=None, ambiguous=wanted), limit=1000).items
             assert found == [letter for letter in letters if letter.ambiguous is wanted]
-            counted = search.count_dead(tx, DeadFilter(state=None, ambiguous=wanted))
+            counted = search.count_dead(tx, DeadLetterFilter(state=None, ambiguous=wanted))
             assert sum(group.count for group in counted) == len(found)
 
     desk.ledger.read_sync(look)
@@ -85,7 +85,7 @@ def test_a_dead_job_says_what_it_raised_and_that_it_may_have_acted(desk: Desk) -
     desk.kill([REFUSED])
 
     def look(tx: Any) -> None:
-        newest, oldest = search.search_dead(tx, DeadFilter()).items
+        newest, oldest = search.search_dead(tx, DeadLetterFilter()).items
         assert (oldest.effect, oldest.ambiguous, oldest.last_error) == ("in_doubt", True, "KeyError")
         assert (newest.effect, newest.ambiguous, newest.last_error) == ("none", False, None)
         shown = timeline.show(tx, charged)
@@ -119,7 +119,7 @@ def test_a_replay_judges_what_was_raised_as_what_may_have_acted(
     assert desk.state(made.seq)["ambiguous"] == (release == "this")
     assert verify(desk.ledger).ok
     plans = Plans(desk.ledger)
-    assert plans.look(Selection()).left_out == {"in_doubt": 2}, "nobody can tell a job's repeat"
+    assert plans.preview(Selection()).left_out == {"in_doubt": 2}, "nobody can tell a job's repeat"
     plan = plans.create(Selection(doubts_settled=True), reason="mended", start=True)
     assert plan.selected == 2
     Releases(desk.ledger).step(plan.id)
@@ -135,7 +135,7 @@ def test_who_answered_500_is_asked_before_it_comes_back(desk: Desk) -> None:
     seq = desk.enqueue("a", policy=replace(POLICY, max_attempts=2, on_unknown=OnUnknown.CONFIRM)).seq
     desk.attempt(FAILED, seq)
     assert not desk.attempt(FAILED, seq).ambiguous
-    (letter,) = Operations(desk.ledger).dead(DeadFilter(ambiguous=True)).items
+    (letter,) = Operations(desk.ledger).dead_letters(DeadLetterFilter(ambiguous=True)).items
     assert (letter.effect, letter.cause) == ("in_doubt", "attempts_exhausted")
     view = released(desk)
     assert desk.attempt(FAILED, seq).ambiguous, "so its confirm function is called first"

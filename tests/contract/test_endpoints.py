@@ -18,12 +18,12 @@ from tests.contract.redrive_support import sound
 from redrive import DestinationSettings, Policy
 from redrive.api import Api
 from redrive.client import Client
-from redrive.console.server import Server
+from redrive.console.server import AsgiServer
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
-from redrive.ledger.queries.criteria import AuditFilter, DeadFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.recovery import obstacles
 from redrive.recovery.plans import Pacing
@@ -49,7 +49,7 @@ def here(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Night]:
 
 @pytest.fixture
 def address(here: Night) -> Iterator[str]:
-    server = Server(Api(here.app), "127.0.0.1", 0, only=True)
+    server = AsgiServer(Api(here.app), "127.0.0.1", 0, only=True)
     yield server.address
     server.close()
 
@@ -72,7 +72,7 @@ def states(here: Night, **filters: Any) -> list[str]:
 def test_resend_creates_linked_deliveries_of_the_same_event(here: Night) -> None:
     originals, operations = delivered(here, 3), here.app.operations
     plan = start(here, CRM)
-    assert here.app.plans.look(CRM).left_out == {"elsewhere": 3}
+    assert here.app.plans.preview(CRM).left_out == {"elsewhere": 3}
     here.release()
     first, cursor = here.app.plans.items(plan, limit=2)
     rest, end = here.app.plans.items(plan, after=cursor)
@@ -83,7 +83,7 @@ def test_resend_creates_linked_deliveries_of_the_same_event(here: Night) -> None
         assert operations.payload(copy.id) == operations.payload(original.id)
         assert any(copy.id in entry.text for entry in operations.timeline(original.id))
         assert any(original.id in entry.text for entry in operations.timeline(copy.id))
-    assert here.app.plans.look(CRM).selected == 3
+    assert here.app.plans.preview(CRM).selected == 3
     assert list(here.app.publish("lease.paid", {"n": 1}, event_id="E-1", tenant="acme").deliveries) == originals[:1]
 
 
@@ -103,7 +103,7 @@ def test_approving_halting_and_resuming_a_resend_leaves_no_dead_letters(here: Ni
     releases.resume(plan, reason="go")
     here.release()
     assert states(here, redrive=plan) == ["cancelled"] * 2 + ["delivered"] * 11
-    assert not here.app.operations.dead(DeadFilter(state=None)).items
+    assert not here.app.operations.dead_letters(DeadLetterFilter(state=None)).items
 
 
 def test_failing_canary_halts_a_resend(here: Night) -> None:
@@ -112,7 +112,7 @@ def test_failing_canary_halts_a_resend(here: Night) -> None:
     here.release(INVALID)
     view = here.app.plans.show(plan)
     assert (view.state, view.failed, view.progress.to_go) == ("halted", 2, 4)
-    assert len(here.app.operations.dead(DeadFilter(redrive=plan)).items) == 2
+    assert len(here.app.operations.dead_letters(DeadLetterFilter(redrive=plan)).items) == 2
 
 
 def test_older_workers_cannot_skip_or_repeat_items(here: Night) -> None:
@@ -126,7 +126,7 @@ def test_older_workers_cannot_skip_or_repeat_items(here: Night) -> None:
 def test_backfill_sends_each_missed_event_once(here: Night) -> None:
     (failed,) = here.publish()
     here.work(INVALID)
-    here.app.letters.correct(failed, {"only": "crm"}, reason="fixed")
+    here.app.dead_letters.correct(failed, {"only": "crm"}, reason="fixed")
     delivered(here, 2)
     since = here.desk.now
     here.app.destinations.remove("crm", tenant="acme", reason="replaced")
@@ -134,16 +134,16 @@ def test_backfill_sends_each_missed_event_once(here: Night) -> None:
     here.publish(event_type="user.created")
     here.publish(tenant="other")
     new = here.destination("new")
-    here.app.destinations.change(new, DestinationSettings("https://example.org/", ("lease.*",)), tenant="acme")
+    here.app.destinations.update(new, DestinationSettings("https://example.org/", ("lease.*",)), tenant="acme")
     delivered(here, 1)
-    preview = here.app.plans.look(BACKFILL)
+    preview = here.app.plans.preview(BACKFILL)
     assert (preview.selected, preview.left_out) == (4, {"already_sent": 1, "unsubscribed": 1})
-    assert here.app.plans.look(replace(BACKFILL, since=since)).selected == 1
+    assert here.app.plans.preview(replace(BACKFILL, since=since)).selected == 1
     for _ in range(2):
         here.app.plans.create(BACKFILL, reason="new endpoint", seen=preview, start=True)
     here.release()
     assert states(here, destination=new) == ["delivered"] * 5
-    assert here.app.plans.look(BACKFILL).selected == 0
+    assert here.app.plans.preview(BACKFILL).selected == 0
 
 
 def test_retention_keeps_the_payload_of_a_queued_copy_and_the_rest_is_skipped(here: Night) -> None:
@@ -176,15 +176,15 @@ def test_removal_stops_fan_out_cancels_pending_deliveries_and_keeps_history(here
     here.publish(3)
     (running,) = here.desk.reserve(1)
     here.app.operations.pausing.pause(Gate(GateKind.DESTINATION, crm), reason="down")
-    assert registry.preview_removal(crm) == registry.remove(crm, reason="left") == removal.Removal(crm, 2, 1, 1)
+    assert registry.preview_removal(crm) == registry.remove(crm, reason="left") == removal.RemovalImpact(crm, 2, 1, 1)
     here.desk.end(running, BUSY)
     here.release()
-    assert here.publish() == registry.list() == list(here.app.operations.pausing.board().pauses) == []
+    assert here.publish() == registry.list() == list(here.app.operations.pausing.active_pauses().pauses) == []
     assert states(here) == ["cancelled"] * 3 + ["dead", "delivered"]
     assert here.app.plans.show(replay).skipped == 1
-    assert here.app.plans.look(Selection()).left_out == here.app.plans.look(Resend(destination=crm)).left_out
+    assert here.app.plans.preview(Selection()).left_out == here.app.plans.preview(Resend(destination=crm)).left_out
     assert crm not in str(here.app.operations.status().as_dict())
-    for revive in (registry.enable, lambda one: registry.change(one, registry.get(one).settings)):
+    for revive in (registry.enable, lambda one: registry.update(one, registry.get(one).settings)):
         with pytest.raises(Conflict):
             revive(crm)
     registry.remove(here.destination("crm"), reason="left again")
@@ -215,7 +215,7 @@ def test_roles_and_tenants_apply_in_the_library_and_the_client(here: Night, addr
                 with pytest.raises((Forbidden, NotFound)):
                     backend.destinations.remove(crm, reason="no", actor=actor)
     with Client(address, here.token("ada", Role.OPERATOR, ["acme"])) as client:
-        preview = client.plans.look(replace(CRM, since=0))
+        preview = client.plans.preview(replace(CRM, since=0))
         delivered(here, 1)
         with pytest.raises(Conflict):
             client.plans.create(CRM, reason="restored", seen=preview)
@@ -248,7 +248,7 @@ def test_console_resends_exactly_the_preview_and_removes_after_confirmation(here
 
 @pytest.mark.parametrize("code", ["paused", "blocked", "limited"])
 def test_blocked_destination_is_named_and_does_not_stall_the_others(here: Night, code: str) -> None:
-    here.app.plans.approve_over(None, reason="test")
+    here.app.plans.set_approval_threshold(None, reason="test")
     healthy, gate = here.destination("erp"), Gate(GateKind.DESTINATION, here.ids["crm"])
     here.publish(12)
     here.work(INVALID)

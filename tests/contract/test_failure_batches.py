@@ -9,7 +9,7 @@ import pytest
 from tests.contract.harness import LEASE, work
 
 from redrive import Policy
-from redrive.domain.delivery import Closed, Closing, Disposition
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Disposition
 from redrive.domain.outcome import DELIVERED, OWN_FAULT, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.units import SECOND
 
@@ -59,9 +59,12 @@ def test_bulk_and_single_outcomes_leave_the_same_history(bench):
                 bench.cancel(seq)
                 bench.cancel(twins[seq])
             result = rng.choice(OUTCOMES), rng.random(), rng.randrange(10**6)
-            closings += [Closing.of(leases[seq], *result), Closing.of(leases[twins[seq]], *result)._replace(lease=None)]
-        assert set(record(bench, closings)) == {Closed.APPLIED}
-        assert set(record(bench, closings)) == {Closed.ALREADY}
+            closings += [
+                AttemptCompletion.of(leases[seq], *result),
+                AttemptCompletion.of(leases[twins[seq]], *result)._replace(lease=None),
+            ]
+        assert set(record(bench, closings)) == {CompletionStatus.APPLIED}
+        assert set(record(bench, closings)) == {CompletionStatus.ALREADY}
         bench.advance(15 * SECOND)
     for seq, twin in twins.items():
         assert history(bench, seq) == history(bench, twin)
@@ -75,7 +78,7 @@ def test_ordinary_failures_are_not_recorded_singly(bench, monkeypatch):
     bench.close(first, RAISED)  # loads the policy
     for database in ("sqlite", "postgres"):
         monkeypatch.delattr(f"redrive.ledger.{database}.close.close_one")
-    record(bench, [Closing.of(retried, RAISED, 0.5, 1), Closing.of(rejected, REJECTED, 0.5, 1)])
+    record(bench, [AttemptCompletion.of(retried, RAISED, 0.5, 1), AttemptCompletion.of(rejected, REJECTED, 0.5, 1)])
     assert (bench.standing(retried.seq), bench.standing(rejected.seq)) == (Disposition.WAITING, Disposition.DEAD)
 
 
@@ -87,5 +90,5 @@ def test_a_stale_failure_does_not_end_a_newer_lease(bench, outcome):
     bench.until_due(stale.seq)
     bench.lease()
     before = bench.state(stale.seq)
-    assert record(bench, [Closing.of(stale, outcome, 0.5, 1)]) == [Closed.EVIDENCE]
+    assert record(bench, [AttemptCompletion.of(stale, outcome, 0.5, 1)]) == [CompletionStatus.EVIDENCE]
     assert bench.state(stale.seq) == before

@@ -18,13 +18,13 @@ from tests.contract.reads_support import LEDGERS, place
 from redrive import UNIQUE, Context, Permanent, Policy, Redrive
 from redrive.api import Api
 from redrive.client import Client
-from redrive.console.server import Server
+from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.policy import WEBHOOKS
 from redrive.errors import ConfigError, Forbidden, NotFound
-from redrive.insight.bounded_queries import Glance
+from redrive.insight.bounded_queries import BoundedQueries
 from redrive.ledger.integrity.verify import verify
-from redrive.ledger.queries.criteria import DeadFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.recovery.preview import Selection
 
 
@@ -55,7 +55,7 @@ def here(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mon
 
 @pytest.fixture
 def api(here: Night) -> Iterator[str]:
-    server = Server(Api(here.app), "127.0.0.1", 0, only=True)
+    server = AsgiServer(Api(here.app), "127.0.0.1", 0, only=True)
     yield server.address
     server.close()
 
@@ -89,19 +89,19 @@ def test_console_leads_to_the_failing_line_and_replays_only_that_group(here: Nig
     ran = list[str]()
     for _ in range(3):
         here.desk.pass_time(SECOND)
-        for replay in here.app.releases.going_out():
+        for replay in here.app.releases.list_running():
             here.app.releases.step(replay.id)
         deploy(here, [], lambda ctx, order: ran.append(ctx.delivery_id), idempotent=True)
     assert sorted(ran) == sorted(ids[:2])
-    assert {one.delivery for one in here.app.operations.dead().items} == set(ids[2:])
+    assert {one.delivery for one in here.app.operations.dead_letters().items} == set(ids[2:])
 
 
 def test_filters_select_exactly_each_group(here: Night, api: str) -> None:
     ids = deploy(here, ORDERS)
     with Client(api, here.token("ada")) as client:
         operations = client.operations
-        groups = operations.dead_errors()
-        assert groups == here.app.operations.dead_errors()
+        groups = operations.dead_letter_errors()
+        assert groups == here.app.operations.dead_letter_errors()
         assert ok("dead", "errors", "-o", "json").json["items"] == [group.as_dict() for group in groups]
         assert {(group.error, group.location, group.count) for group in groups} == {
             ("KeyError", BUG, 2),
@@ -112,12 +112,12 @@ def test_filters_select_exactly_each_group(here: Night, api: str) -> None:
         cases = [(group.filters, group.count) for group in groups]
         places = {FILE: 5, f"{FILE}:{LINE}": 2, f"{FILE}:{LINE // 10}": 0, BUG[:-1]: 0, "-": 0}
         for filters, count in cases + [({"location": text}, count) for text, count in places.items()]:
-            assert len(operations.dead(DeadFilter(**filters)).items) == count, filters
+            assert len(operations.dead_letters(DeadLetterFilter(**filters)).items) == count, filters
             assert len(operations.search(DeliveryFilter(**filters)).items) == count, filters
-            assert Glance(here.app.ledger, "ada").count(DeadFilter(**filters)).count == count, filters
+            assert BoundedQueries(here.app.ledger, "ada").count(DeadLetterFilter(**filters)).count == count, filters
         assert BUG in ok("dead", "errors").out
-        client.letters.discard(Selection(DeadFilter(error="KeyError")), reason="test orders")
-        assert {one.delivery for one in operations.dead().items} == set(ids[3:])
+        client.dead_letters.discard(Selection(DeadLetterFilter(error="KeyError")), reason="test orders")
+        assert {one.delivery for one in operations.dead_letters().items} == set(ids[3:])
 
 
 @pytest.mark.full_except("sqlite")
@@ -136,7 +136,7 @@ def test_messages_are_opt_in_redacted_and_limited_to_the_tenant(here: Night, api
     assert BUG in page
     assert "vat&gt;" not in page
     with Client(api, here.token("ada", Role.VIEWER, ["acme"])) as client:
-        assert {group.message for group in client.operations.dead_errors()} == {None}
+        assert {group.message for group in client.operations.dead_letter_errors()} == {None}
 
 
 @pytest.mark.full_except("sqlite")
@@ -147,7 +147,7 @@ def test_response_excerpt_appears_with_the_attempt(here: Night) -> None:
     assert "unknown_customer" in here.browser().get(f"/deliveries/{delivery}").text
     for command in (("dead", "show"), ("delivery", "show"), ("timeline",), ("why",)):
         assert "unknown_customer" in ok(*command, delivery).out, command
-    assert [group.error for group in here.app.operations.dead_errors()] == [None]
+    assert [group.error for group in here.app.operations.dead_letter_errors()] == [None]
 
 
 @pytest.mark.promise("payload-audited")
@@ -177,9 +177,9 @@ def test_payload_needs_the_operator_role_and_each_view_is_audited(here: Night, a
 @pytest.mark.promise("idempotent-handler")
 def test_idempotent_declaration_covers_only_its_own_attempts_and_can_be_withdrawn(here: Night) -> None:
     def warned() -> set[str]:
-        ids = {one.delivery for one in here.app.operations.dead().items if one.ambiguous}
-        assert ids == {one.delivery for one in here.app.operations.dead(DeadFilter(ambiguous=True)).items}
-        preview = here.app.plans.look(Selection())
+        ids = {one.delivery for one in here.app.operations.dead_letters().items if one.ambiguous}
+        assert ids == {one.delivery for one in here.app.operations.dead_letters(DeadLetterFilter(ambiguous=True)).items}
+        preview = here.app.plans.preview(Selection())
         assert (preview.left_out, preview.in_doubt) == ({"in_doubt": len(ids)}, 0)
         return ids
 
@@ -203,9 +203,9 @@ def test_lost_response_differs_from_an_error_response(here: Night) -> None:
         here.desk.pass_time(10 * SECOND)
         here.work(BUSY)
     for flag, ids, ambiguity in ((True, [lost], "no_response"), (False, failed, "error_response")):
-        letters = here.app.operations.dead(DeadFilter(response_lost=flag)).items
+        letters = here.app.operations.dead_letters(DeadLetterFilter(response_lost=flag)).items
         assert {one.delivery: one.ambiguity for one in letters} == dict.fromkeys(ids, ambiguity)
-    assert here.app.plans.look(Selection()).ambiguities == {"no_response": 1, "error_response": 2}
+    assert here.app.plans.preview(Selection()).ambiguities == {"no_response": 1, "error_response": 2}
     browser = here.browser()
     assert lost in browser.get(link(browser.get("/").text, "1 with an unknown")).text
     assert "2 with an error response" in browser.get(f"/destinations/{here.ids['crm']}").text

@@ -29,28 +29,28 @@ from tests.contract.redrive_support import FAST, attempt_all, bury, of, printed,
 from redrive import Redrive
 from redrive.cli.explain import explain_status
 from redrive.doctor.ledger import examine_ledger
-from redrive.domain.delivery import Closed, Disposition, Lease
+from redrive.domain.delivery import CompletionStatus, Disposition, Lease
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.recovery import MAX_GENERATIONS
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.domain.release import State
+from redrive.domain.release import ReplayState
 from redrive.domain.units import HOUR, SECOND
 from redrive.errors import Conflict, InvalidInput
 from redrive.insight.why import Insight
 from redrive.ledger.lifecycle.close import close_held
 from redrive.ledger.maintenance.purge import purge
-from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
+from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.tx import Tx
 from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing
-from redrive.recovery.dead_letters import Letters
+from redrive.recovery.dead_letters import DeadLetters
 from redrive.recovery.plans import Pacing, Plans
 from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
-from redrive.webhooks.disabling import Disabling
+from redrive.webhooks.disabling import AutoDisabler
 
 pytestmark = pytest.mark.promise("redrive-halt-means-halt")
 TOLD = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, status=429)
@@ -93,7 +93,7 @@ def app(desk: Desk) -> Iterator[Redrive]:
 @pytest.mark.full_except("sqlite")
 def test_what_has_not_begun_is_dead_as_it_was_until_the_release_goes_on(desk: Desk) -> None:
     bury(desk, *(f"k{n}" for n in range(6)))
-    before = Operations(desk.ledger).dead().items
+    before = Operations(desk.ledger).dead_letters().items
     view = released(desk)
     begun, given_back = desk.reserve(2)
     releases = Releases(desk.ledger)
@@ -104,7 +104,7 @@ def test_what_has_not_begun_is_dead_as_it_was_until_the_release_goes_on(desk: De
     desk.attempt(OK, begun.seq)  # what has been attempted ends as it ends
     desk.end(given_back, SHUTDOWN)
     view = stepped(desk, view)
-    assert (view.state, view.progress) == (State.HALTED, (6, 1, 0, 1, 0))
+    assert (view.state, view.progress) == (ReplayState.HALTED, (6, 1, 0, 1, 0))
     states = [item.state for item in Plans(desk.ledger).items(view.id)[0]]
     assert (states.count("to_go"), states.count("delivered")) == (5, 1)
     paged: list[str] = []
@@ -114,9 +114,11 @@ def test_what_has_not_begun_is_dead_as_it_was_until_the_release_goes_on(desk: De
         page, after = ([], None) if after is None else Plans(desk.ledger).items(view.id, after=after, limit=4)
     assert paged == states
     delivery = printed(given_back.delivery_id)
-    assert Operations(desk.ledger).dead().items == [one for one in before if one.delivery != printed(begun.delivery_id)]
+    assert Operations(desk.ledger).dead_letters().items == [
+        one for one in before if one.delivery != printed(begun.delivery_id)
+    ]
     assert f"{view.id} is halted: wrong secret" in Insight(desk.ledger).why(delivery).text
-    assert Plans(desk.ledger).look(Selection()).left_out == {"elsewhere": 5}
+    assert Plans(desk.ledger).preview(Selection()).left_out == {"elsewhere": 5}
     assert Plans(desk.ledger).diff(view.id).gone == {}
     sound(desk)
 
@@ -125,7 +127,7 @@ def test_what_has_not_begun_is_dead_as_it_was_until_the_release_goes_on(desk: De
     desk.pass_time(SECOND)
     attempt_all(desk)
     view = stepped(desk, view)
-    assert (view.state, view.progress) == (State.DONE, (6, 6, 0, 6, 0))
+    assert (view.state, view.progress) == (ReplayState.DONE, (6, 6, 0, 6, 0))
     sound(desk)
 
 
@@ -141,7 +143,7 @@ def test_what_a_worker_gives_back_afterwards_is_not_claimed_again(desk: Desk, st
     desk.pass_time(5 * SECOND)
     assert desk.reserve(10) == []
     assert stepped(desk, view).progress == (2, 0, 0, 0, 0)
-    assert len(Operations(desk.ledger).dead().items) == 2
+    assert len(Operations(desk.ledger).dead_letters().items) == 2
     sound(desk)
 
 
@@ -181,8 +183,8 @@ def test_a_handler_that_has_closed_its_delivery_and_not_committed_delays_no_halt
     closed, over = threading.Event(), threading.Event()
 
     def handle(tx: Tx, now: int) -> None:
-        """As ``ctx.close_in`` does in a handler's own transaction."""
-        assert close_held(tx, now, desk.closing(lease, OK)) is Closed.APPLIED
+        """As ``ctx.complete_in`` does in a handler's own transaction."""
+        assert close_held(tx, now, desk.closing(lease, OK)) is CompletionStatus.APPLIED
         closed.set()
         over.wait(30)
 
@@ -204,9 +206,9 @@ def test_a_webhook_does_not_go_out_when_its_destination_comes_back(desk: Desk, a
     view = released(desk)
     app.destinations.disable_gone("billing", SECOND)
     assert stop(Releases(desk.ledger), view).progress == (4, 0, 0, 0, 0)
-    assert len(Operations(desk.ledger).dead().items) == 4
+    assert len(Operations(desk.ledger).dead_letters().items) == 4
     desk.pass_time(2 * SECOND)
-    Disabling(desk.ledger, app.destinations, lambda *_: None, after_us=None, probe_us=SECOND).look()
+    AutoDisabler(desk.ledger, app.destinations, lambda *_: None, after_us=None, probe_us=SECOND).look()
     assert desk.reserve(10) == [], "nothing is left for a probe to send"
     app.destinations.enable("billing", tenant="acme")
     assert desk.reserve(10) == []
@@ -239,7 +241,7 @@ def test_what_is_left_of_an_ended_release_is_another_plans(desk: Desk) -> None:
     assert Releases(desk.ledger).end(view.id, reason="enough").progress == (4, 2, 0, 0, 0)
     desk.end(begun, REFUSED)
     view = stepped(desk, view)
-    assert (view.state, view.progress, view.progress.to_go) == (State.ENDED, (4, 2, 0, 1, 1), 2)
+    assert (view.state, view.progress, view.progress.to_go) == (ReplayState.ENDED, (4, 2, 0, 1, 1), 2)
     again = released(desk)
     attempt_all(desk)
     assert stepped(desk, again).progress == (3, 3, 0, 3, 0)
@@ -316,7 +318,7 @@ def test_resumed_it_is_judged_by_what_goes_out_from_then_on(desk: Desk) -> None:
     for lease, outcome in zip(earlier, (BUSY, OK, REFUSED), strict=False):
         desk.end(lease, outcome)
     view = stepped(desk, view)
-    assert (view.state, view.progress) == (State.RELEASING, (12, 7, 1, 1, 1))
+    assert (view.state, view.progress) == (ReplayState.RELEASING, (12, 7, 1, 1, 1))
     attempt_all(desk)  # the new canary
     assert stepped(desk, view).progress == (12, 11, 1, 5, 1), "the fourth of the earlier ones is still under way"
 
@@ -334,7 +336,7 @@ def test_a_halt_that_outlasts_their_age_fails_nothing(desk: Desk) -> None:
     stepped(desk, view)
     attempt_all(desk)
     view = stepped(desk, view)
-    assert (view.state, view.progress) == (State.DONE, (5, 5, 0, 5, 0))
+    assert (view.state, view.progress) == (ReplayState.DONE, (5, 5, 0, 5, 0))
     sound(desk)
 
 
@@ -349,9 +351,9 @@ def test_what_a_pause_outlasts_is_skipped_and_has_not_failed(desk: Desk) -> None
     desk.pass_time(SECOND)
     desk.reap()
     view = stepped(desk, view)
-    assert (view.state, view.progress) == (State.DONE, (2, 0, 2, 0, 0))
+    assert (view.state, view.progress) == (ReplayState.DONE, (2, 0, 2, 0, 0))
     assert [(one.why, one.count) for one in Releases(desk.ledger).reasons(view.id)] == [("expired", 2)]
-    assert {letter.category for letter in Operations(desk.ledger).dead().items} == {"http_4xx"}
+    assert {letter.category for letter in Operations(desk.ledger).dead_letters().items} == {"http_4xx"}
     sound(desk)
 
 
@@ -361,12 +363,12 @@ def test_only_what_was_attempted_counts_as_brought_back(desk: Desk, stop: Stop) 
     plans, releases = Plans(desk.ledger), Releases(desk.ledger)
     for _ in range(MAX_GENERATIONS):
         halted = released(desk, of(delivery))
-        if stop(releases, halted).state is State.HALTED:
+        if stop(releases, halted).state is ReplayState.HALTED:
             releases.end(halted.id, reason="enough")
         released(desk, of(delivery))
         desk.attempt(REFUSED)
-    assert plans.look(of(delivery)).left_out == {"generations_spent": 1}
-    assert plans.look(of(delivery, generations=MAX_GENERATIONS + 1)).selected == 1
+    assert plans.preview(of(delivery)).left_out == {"generations_spent": 1}
+    assert plans.preview(of(delivery, generations=MAX_GENERATIONS + 1)).selected == 1
     sound(desk)
 
 
@@ -379,7 +381,7 @@ def test_the_evidence_stands_too(desk: Desk) -> None:
     view = released(desk)
     desk.pass_time(SECOND)
     Releases(desk.ledger).end(view.id, reason="later")
-    found = Operations(desk.ledger).dead(DeadFilter(status=400)).items
+    found = Operations(desk.ledger).dead_letters(DeadLetterFilter(status=400)).items
     assert [(one.generation, one.attempts, one.last_status) for one in found] == [(0, 1, 400)] * 2
     dead = DeliveryFilter(dispositions=[Disposition.DEAD])
     assert [one.generation for one in Operations(desk.ledger).search(dead).items] == [1, 1]
@@ -392,12 +394,12 @@ def test_a_report_does_not_call_delivered_what_retention_took_unseen(desk: Desk)
     Operations(desk.ledger).cancel(cancelled, reason="not wanted")
     desk.attempt(REFUSED)
     desk.pass_time(SECOND)
-    letters = Letters(desk.ledger, lambda *_: pytest.fail("nothing is corrected"))
+    letters = DeadLetters(desk.ledger, lambda *_: pytest.fail("nothing is corrected"))
     assert letters.discard(Selection(), reason="test data") == 1
     desk.pass_time(72 * HOUR)
     purge(desk.ledger, RetentionRules.parse("delivered=1d,dead=1d,cancelled=1d"))
     view = stepped(desk, view)
-    assert (view.state, view.progress) == (State.DONE, (2, 0, 2, 0, 0))
+    assert (view.state, view.progress) == (ReplayState.DONE, (2, 0, 2, 0, 0))
     assert [(one.why, one.count) for one in Releases(desk.ledger).reasons(view.id)] == [("purged", 2)]
 
 
@@ -407,7 +409,7 @@ def test_what_died_since_under_a_planned_number_does_not_go_out(desk: Desk) -> N
     plans = Plans(desk.ledger)
     view = plans.create(Selection(), reason="mended", pacing=FAST, start=True)
     Releases(desk.ledger).halt(view.id, reason="they have them")
-    letters = Letters(desk.ledger, lambda *_: pytest.fail("nothing is corrected"))
+    letters = DeadLetters(desk.ledger, lambda *_: pytest.fail("nothing is corrected"))
     assert letters.discard(Selection(), reason="they have them") == 2
     desk.pass_time(48 * HOUR)
     assert purge(desk.ledger, RetentionRules.parse("dead=1d")).deliveries == 2
@@ -425,7 +427,7 @@ def test_what_somebody_has_halted_does_not_go_out_by_an_old_answer(desk: Desk) -
     """Ben was asked before Ann released the same, and says yes after she has halted it."""
     bury(desk, "a", "b")
     plans, releases = Plans(desk.ledger), Releases(desk.ledger)
-    seen = plans.look(Selection())
+    seen = plans.preview(Selection())
     ann = plans.create(Selection(), reason="new secret", actor="ann", pacing=FAST, start=True)
     releases.halt(ann.id, reason="wrong secret")
     with pytest.raises(Conflict, match="another replay"):

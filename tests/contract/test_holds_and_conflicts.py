@@ -72,7 +72,7 @@ def test_holding_is_left_to_the_next_worker_by_one_that_ends(tmp_path: Path, mon
             app.publish("t.x", {}, event_id=n)
         stop = threading.Event()
         stop.set()
-        app.destinations.disable_by_itself(added.destination_id, "it fails", stop=stop)
+        app.destinations.disable_automatically(added.destination_id, "it fails", stop=stop)
         assert held(app) == 10
         assert app.destinations.reconcile() == 25
 

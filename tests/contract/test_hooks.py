@@ -94,7 +94,7 @@ def test_faulty_middleware_keeps_the_handlers_outcome(app, fault):
     app.enqueue("work", "fail", key=2)
     run(app)
     assert states(app) == {"delivered": 1, "dead": 1}
-    (letter,) = app.operations.dead().items
+    (letter,) = app.operations.dead_letters().items
     assert letter.last_error == "KeyError"
     assert letter.last_location.endswith("in work")
 
@@ -134,7 +134,7 @@ def test_a_timeout_unwinds_middleware_and_remains_a_timeout(app):
     app.enqueue("slow", key=1)
     run(app)
     assert unwound == ["slow"]
-    assert app.operations.dead().items[0].category == "handler_timeout"
+    assert app.operations.dead_letters().items[0].category == "handler_timeout"
 
 
 @pytest.mark.parametrize("is_async", [False, True])

@@ -11,20 +11,20 @@ import pytest
 from tests.contract.reads_support import LEDGERS, OK, REFUSED, START, Desk, opened, place
 
 from redrive import Redrive
-from redrive.bridge.broker import Received
+from redrive.bridge.broker import ReceivedMessage
 from redrive.bridge.letters import formats
-from redrive.bridge.letters.source import Source
+from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.letters.store import store
-from redrive.bridge.message import Message
+from redrive.bridge.message import QueueMessage
 from redrive.bridge.settings import parse_queues
 from redrive.domain.gates import Rate
 from redrive.domain.outcome import Outcome
-from redrive.domain.release import Progress, may_go
+from redrive.domain.release import ReplayProgress, may_go
 from redrive.domain.units import DAY, MINUTE, SECOND
 from redrive.errors import Conflict
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.maintenance.purge import purge
-from redrive.ledger.queries.criteria import DeadFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tables.retention import RetentionRules
@@ -32,14 +32,18 @@ from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 
 TABLE = {"kind": "rabbitmq", "url": "amqp://127.0.0.1", "dead": "dlq"}
-SOURCE = Source.of(parse_queues({"orders": TABLE, "bills": TABLE, "other": {**TABLE, "dead": "own"}}), "orders")
-ORDERS = Selection(DeadFilter(destination="orders"))
+SOURCE = DeadLetterSource.of(
+    parse_queues({"orders": TABLE, "bills": TABLE, "other": {**TABLE, "dead": "own"}}), "orders"
+)
+ORDERS = Selection(DeadLetterFilter(destination="orders"))
 
 
-def message(body: object = "x", *, origin: str = "orders", redelivered: bool = False, **headers: Any) -> Received:
+def message(
+    body: object = "x", *, origin: str = "orders", redelivered: bool = False, **headers: Any
+) -> ReceivedMessage:
     named = {"x-first-death-queue": origin, "x-first-death-reason": "rejected"}
     named |= {name.replace("_", "-"): value for name, value in headers.items()}
-    return Received(Message(str(body).encode(), named, origin={"queue": origin}), "id", redelivered)
+    return ReceivedMessage(QueueMessage(str(body).encode(), named, origin={"queue": origin}), "id", redelivered)
 
 
 class Imports:
@@ -55,7 +59,7 @@ class Imports:
         row = (name, SOURCE.key, name, int(idempotent), watch, 0)
         self.desk.ledger.transact_sync(lambda tx, now: tx.run(sql("foreign_queue_save"), (*row, now)))
 
-    def store(self, *batch: Received, kind: str = "rabbitmq") -> Counter[str]:
+    def store(self, *batch: ReceivedMessage, kind: str = "rabbitmq") -> Counter[str]:
         ledger, letters = self.desk.ledger, [formats.read(kind, one) for one in batch]
         return +ledger.transact_sync(lambda tx, now: store(tx, now, ledger, SOURCE, letters, "ops"))
 
@@ -76,7 +80,7 @@ class Imports:
         return self.app.plans.show(replay)
 
     def newest(self) -> str:
-        return self.app.operations.dead().items[0].delivery
+        return self.app.operations.dead_letters().items[0].delivery
 
 
 @pytest.fixture(params=LEDGERS)
@@ -91,18 +95,18 @@ def test_imported_letters_are_in_doubt_unless_the_consumer_is_idempotent(imports
     app = imports.app
     imports.register("orders", idempotent=False)
     imports.store(message(task="shop.charge", id="1"), message(x_first_death_reason="maxlen"))
-    letters = app.operations.dead(DeadFilter(ambiguous=True, cause="imported")).items
+    letters = app.operations.dead_letters(DeadLetterFilter(ambiguous=True, cause="imported")).items
     assert [(one.scope, one.category, one.effect) for one in letters] == [
         (None, "queue_overflow", "in_doubt"),
         ("shop.charge", "consumer_rejected", "in_doubt"),
     ]
-    assert app.plans.look(ORDERS).left_out == {"in_doubt": 2}
-    assert app.plans.look(Selection(DeadFilter(scope="shop.charge"), doubts_settled=True)).selected == 1
+    assert app.plans.preview(ORDERS).left_out == {"in_doubt": 2}
+    assert app.plans.preview(Selection(DeadLetterFilter(scope="shop.charge"), doubts_settled=True)).selected == 1
     imports.register("orders")
-    assert app.plans.look(ORDERS).selected == 2
+    assert app.plans.preview(ORDERS).selected == 2
     assert imports.desk.ask("SELECT actor, action FROM @audit") == [("ops", "queue.imported")]
     with pytest.raises(Conflict, match="imported"):
-        app.letters.correct(imports.newest(), {}, reason="typo", doubts_settled=True)
+        app.dead_letters.correct(imports.newest(), {}, reason="typo", doubts_settled=True)
 
 
 def test_identical_messages_are_all_kept_and_only_redeliveries_are_possible_copies(imports: Imports) -> None:
@@ -110,9 +114,9 @@ def test_identical_messages_are_all_kept_and_only_redeliveries_are_possible_copi
     assert imports.store(again, again) == {"imported": 2}
     assert imports.store(message()) == {"imported": 1}
     assert imports.store(message(redelivered=True, x_delivery_count=4)) == {"imported": 1, "possible_copies": 1}
-    preview = imports.app.plans.look(ORDERS)
+    preview = imports.app.plans.preview(ORDERS)
     assert (preview.selected, preview.left_out) == (3, {"possible_copy": 1})
-    assert imports.app.plans.look(Selection(DeadFilter(category="possible_copy"))).selected == 1
+    assert imports.app.plans.preview(Selection(DeadLetterFilter(category="possible_copy"))).selected == 1
 
 
 def test_a_message_with_an_id_is_stored_once(imports: Imports) -> None:
@@ -128,9 +132,9 @@ def test_plans_leave_out_expired_tasks_and_unconfigured_origins(imports: Imports
         message(origin="bills"),
         message(origin="other"),
     )
-    preview = imports.app.plans.look(ORDERS)
+    preview = imports.app.plans.preview(ORDERS)
     assert (preview.selected, preview.left_out) == (2, {"task_expired": 1, "unknown_origin": 1})
-    assert imports.app.plans.look(Selection(DeadFilter(destination="bills"))).selected == 1
+    assert imports.app.plans.preview(Selection(DeadLetterFilter(destination="bills"))).selected == 1
 
 
 @pytest.mark.promise("import-replay-watched")
@@ -152,7 +156,7 @@ def test_the_canary_waits_for_the_watch_and_then_for_an_empty_dead_letter_queue(
 
 
 def test_watched_messages_do_not_use_up_the_limit_on_unfinished_deliveries() -> None:
-    progress = Progress(selected=1000, released=620, skipped=0, delivered=20, failed=0)
+    progress = ReplayProgress(selected=1000, released=620, skipped=0, delivered=20, failed=0)
     assert [may_go(progress, progress, 20, Rate.parse("10/s"), 0, watched) for watched in (0, 600)] == [0, 10]
 
 
@@ -184,7 +188,7 @@ def test_a_message_that_keeps_failing_reaches_the_replay_cap(imports: Imports, l
         assert imports.store(returned.get(link, message())) == {"imported": 1, "failed_again": 1}
         assert imports.advance(replay).failed == 1
         assert any(sent_as in entry.text for entry in imports.app.operations.timeline(imports.newest()))
-    assert imports.app.plans.look(ORDERS).left_out == {"generations_spent": 1}
+    assert imports.app.plans.preview(ORDERS).left_out == {"generations_spent": 1}
 
 
 def test_a_failed_canary_halts_the_replay_and_restarting_our_workers_is_no_fix(imports: Imports) -> None:
@@ -195,7 +199,7 @@ def test_a_failed_canary_halts_the_replay_and_restarting_our_workers_is_no_fix(i
     view = imports.advance(replay)
     assert (view.state, view.released, view.failed) == ("halted", 2, 2)
     imports.desk.register("w2", '[["queue.orders",1]]')
-    preview = imports.app.plans.look(ORDERS)
+    preview = imports.app.plans.preview(ORDERS)
     assert [one.name for one in preview.evidence] == ["origin_depth"]
     assert (preview.returning, preview.without_change(restart_counts=True)) == (2, ["orders"])
 
@@ -204,7 +208,7 @@ def test_a_message_that_cannot_be_published_fails_at_once_and_stays_in_doubt(imp
     imports.store(message())
     assert imports.advance(imports.start(), REFUSED).failed == 1
     imports.register("orders", idempotent=False)
-    assert imports.app.plans.look(ORDERS).left_out == {"in_doubt": 1}
+    assert imports.app.plans.preview(ORDERS).left_out == {"in_doubt": 1}
 
 
 def test_lineage_lasts_as_long_as_the_tombstone(imports: Imports) -> None:

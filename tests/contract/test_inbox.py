@@ -68,19 +68,19 @@ def kept(engine: sa.Engine) -> list[str]:
 def test_a_message_is_new_until_a_transaction_that_saw_it_commits(engine: sa.Engine) -> None:
     inbox = Inbox()
     with engine.connect() as connection:
-        assert inbox.first(connection, "dlv_1")
-        assert not inbox.first(connection, "dlv_1")
+        assert inbox.record_if_new(connection, "dlv_1")
+        assert not inbox.record_if_new(connection, "dlv_1")
         connection.rollback()
-        assert inbox.first(connection, "dlv_1")
+        assert inbox.record_if_new(connection, "dlv_1")
         connection.commit()
         with connection.begin_nested() as savepoint:
-            assert inbox.first(connection, "dlv_2")
+            assert inbox.record_if_new(connection, "dlv_2")
             savepoint.rollback()
-        assert inbox.first(connection, "dlv_2")
+        assert inbox.record_if_new(connection, "dlv_2")
         connection.commit()
     with Session(engine) as session, session.begin():
-        assert not inbox.first(session, "dlv_1")
-        assert inbox.first(session, "dlv_3")
+        assert not inbox.record_if_new(session, "dlv_1")
+        assert inbox.record_if_new(session, "dlv_3")
     assert kept(engine) == ["dlv_1", "dlv_2", "dlv_3"]
 
 
@@ -94,10 +94,10 @@ def test_a_copy_that_comes_at_once_waits_for_the_first(engine: sa.Engine, commit
     def second() -> bool:
         with engine.begin() as connection:
             asking.set()
-            return inbox.first(connection, "dlv_1")
+            return inbox.record_if_new(connection, "dlv_1")
 
     with ThreadPoolExecutor(1) as pool, engine.connect() as connection:
-        assert inbox.first(connection, "dlv_1")
+        assert inbox.record_if_new(connection, "dlv_1")
         copy = pool.submit(second)
         assert asking.wait(WAIT_S)
         with pytest.raises(TimeoutError):
@@ -113,7 +113,7 @@ def test_of_many_copies_one_is_the_first(engine: sa.Engine) -> None:
 
     def receive(number: int) -> bool:
         with engine.begin() as connection:
-            return inbox.first(connection, f"dlv_{number % 5}")
+            return inbox.record_if_new(connection, f"dlv_{number % 5}")
 
     with ThreadPoolExecutor(8) as pool:
         assert sum(pool.map(receive, range(100))) == 5
@@ -126,15 +126,15 @@ def test_async_connections_and_sessions(url: str) -> None:
         try:
             async with engine.begin() as connection:
                 await inbox.create_async(connection)
-                assert await inbox.first_async(connection, "dlv_1")
+                assert await inbox.record_if_new_async(connection, "dlv_1")
             async with AsyncSession(engine) as session:
-                assert not await inbox.first_async(session, "dlv_1")
-                assert await inbox.first_async(session, "dlv_2")
+                assert not await inbox.record_if_new_async(session, "dlv_1")
+                assert await inbox.record_if_new_async(session, "dlv_2")
                 await session.rollback()
-                assert await inbox.first_async(session, "dlv_2")
+                assert await inbox.record_if_new_async(session, "dlv_2")
                 assert await inbox.prune_async(session) == 0
                 with pytest.raises(InvalidInput, match="async connection"):
-                    inbox.first(session, "dlv_3")
+                    inbox.record_if_new(session, "dlv_3")
         finally:
             await engine.dispose()
 
@@ -155,10 +155,10 @@ def test_django_migrates_the_table(url: str) -> None:
         indexes = {index["name"] for index in sa.inspect(engine).get_indexes("redrive_inbox")}
         assert indexes >= {index.name for index in inbox.table.indexes}
         with pytest.raises(InvalidInput, match="autocommit"):
-            inbox.first(connection, "dlv_1")
+            inbox.record_if_new(connection, "dlv_1")
         for rolled_back, new in ((True, True), (False, True), (False, False)):
             with transaction.atomic(using=connection.alias):
-                assert inbox.first(connection, "dlv_1") is new
+                assert inbox.record_if_new(connection, "dlv_1") is new
                 transaction.set_rollback(rolled_back, using=connection.alias)
         with transaction.atomic(using=connection.alias):
             assert inbox.prune(connection) == 0
@@ -181,16 +181,16 @@ def test_ids_are_forgotten_when_their_time_is_over_and_not_before(engine: sa.Eng
     inbox, brief, ever = (Inbox(name, keep=keep, clock=clock) for name, keep in (("", "2d"), ("b", "1d"), ("e", None)))
     with engine.begin() as connection:
         for one in (inbox, brief, ever):
-            assert one.first(connection, "dlv_1")
+            assert one.record_if_new(connection, "dlv_1")
         clock.now += DAY
         assert inbox.prune(connection) == 0
         clock.now += 1
         assert inbox.prune(connection) == 1  # of every source
-        assert not inbox.first(connection, "dlv_1")
-        assert brief.first(connection, "dlv_1")
+        assert not inbox.record_if_new(connection, "dlv_1")
+        assert brief.record_if_new(connection, "dlv_1")
         clock.now += 1000 * DAY
         assert inbox.prune(connection, limit=1) == 1
-        assert not ever.first(connection, "dlv_1")
+        assert not ever.record_if_new(connection, "dlv_1")
 
 
 @pytest.mark.promise("receiver-forgets-in-time")
@@ -201,7 +201,7 @@ def test_the_table_does_not_grow_for_ever_though_nobody_prunes(engine: sa.Engine
     most = 0
     with engine.begin() as connection:
         for number in range(1000):
-            assert inbox.first(connection, f"dlv_{number}")
+            assert inbox.record_if_new(connection, f"dlv_{number}")
             clock.now += 60
             most = max(most, connection.scalar(sa.select(sa.func.count()).select_from(inbox.table)) or 0)
     assert 60 <= most <= 60 + PRUNE_EVERY + 1
@@ -237,10 +237,10 @@ def test_pruning_reads_the_index_alone_and_waits_for_nobody(engine: sa.Engine) -
 @pytest.mark.promise("receiver-acts-once")
 def test_what_one_source_has_seen_another_has_not(engine: sa.Engine) -> None:
     with engine.begin() as connection:
-        assert Inbox().first(connection, "msg_1")
-        assert Inbox("billing").first(connection, "msg_1")
-        assert Inbox("billing.eu").first(connection, "msg_1")
-        assert not Inbox("billing").first(connection, "msg_1")
+        assert Inbox().record_if_new(connection, "msg_1")
+        assert Inbox("billing").record_if_new(connection, "msg_1")
+        assert Inbox("billing.eu").record_if_new(connection, "msg_1")
+        assert not Inbox("billing").record_if_new(connection, "msg_1")
 
 
 @pytest.mark.promise("receiver-table-with-yours")
@@ -253,7 +253,7 @@ def test_the_table_is_created_with_the_callers_own(url: str) -> None:
         metadata.create_all(engine)
         with engine.begin() as connection:
             first.create(connection)  # is there already
-            assert first.first(connection, "dlv_1")
+            assert first.record_if_new(connection, "dlv_1")
         assert sa.inspect(engine).get_table_names() == ["payment", "redrive_inbox"]
 
 
@@ -273,13 +273,13 @@ def test_a_connection_that_would_keep_the_id_without_the_effect_is_refused(engin
     with engine.connect() as plain:
         connection = plain.execution_options(isolation_level="AUTOCOMMIT")
         with pytest.raises(InvalidInput, match="autocommit"):
-            inbox.first(connection, "dlv_1")
+            inbox.record_if_new(connection, "dlv_1")
     assert kept(engine) == []
     wrong: list[Callable[[], Any]] = [
-        lambda: inbox.first(engine, "dlv_1"),
-        lambda: inbox.first(None, "dlv_1"),
+        lambda: inbox.record_if_new(engine, "dlv_1"),
+        lambda: inbox.record_if_new(None, "dlv_1"),
         lambda: inbox.create(engine),
-        lambda: asyncio.run(inbox.first_async(engine, "dlv_1")),
+        lambda: asyncio.run(inbox.record_if_new_async(engine, "dlv_1")),
     ]
     for call in wrong:
         with pytest.raises(InvalidInput) as caught:
@@ -295,13 +295,13 @@ def test_bad_arguments_are_refused() -> None:
         assert caught.value.param == param
     for message in ("", "a.b", "x" * 256, None, 7):
         with pytest.raises(InvalidInput, match="message_id"):
-            Inbox().first(None, message)  # type: ignore[arg-type]
+            Inbox().record_if_new(None, message)  # type: ignore[arg-type]
 
 
 @pytest.mark.promise("receiver-table-with-yours")
 def test_a_missing_table_says_how_to_create_it(url: str) -> None:
     with engine_of(url) as engine, engine.begin() as connection, pytest.raises(sa.exc.DBAPIError) as caught:
-        Inbox().first(connection, "dlv_1")
+        Inbox().record_if_new(connection, "dlv_1")
     assert "inbox.create(connection)" in "".join(caught.value.__notes__)
 
 

@@ -21,10 +21,10 @@ from redrive.domain.outcome import Outcome
 from redrive.domain.units import SECOND
 from redrive.errors import Conflict, Forbidden, NotFound
 from redrive.ledger.integrity.verify import verify
-from redrive.ledger.queries.filters import DeadFilter
+from redrive.ledger.queries.filters import DeadLetterFilter
 from redrive.operations.operator_api import Operations
 from redrive.recovery import steps
-from redrive.recovery.dead_letters import Letters, close_letters
+from redrive.recovery.dead_letters import DeadLetters, close_letters
 from redrive.recovery.obstacles import Scanner
 from redrive.recovery.plans import Pacing, Plans
 from redrive.recovery.preview import Selection
@@ -45,8 +45,8 @@ def bury(desk: Desk, key: str, outcome: Outcome = REFUSED) -> str:
     return to_text("dlv", made.delivery_id)
 
 
-def letters(desk: Desk) -> Letters:
-    return Letters(desk.ledger, Redrive(desk.url, environment="test").correction)
+def letters(desk: Desk) -> DeadLetters:
+    return DeadLetters(desk.ledger, Redrive(desk.url, environment="test").correction)
 
 
 @pytest.mark.promise("dead-discard")
@@ -58,7 +58,7 @@ def test_what_is_closed_never_comes_back_and_says_who_closed_it(desk: Desk) -> N
     desk.pass_time(SECOND)
     assert letters(desk).discard(Selection(deliveries=(one,)), reason="test data", actor="ann") == 1
     assert letters(desk).discard(Selection(deliveries=(one, other)), reason="test data", actor="ann") == 1
-    assert [letter.delivery for letter in Operations(desk.ledger).dead().items] == [kept]
+    assert [letter.delivery for letter in Operations(desk.ledger).dead_letters().items] == [kept]
     Releases(desk.ledger).start(plan.id)
     Releases(desk.ledger).step(plan.id)
     after = Plans(desk.ledger).show(plan.id).progress
@@ -78,7 +78,7 @@ def test_what_its_receiver_has_confirmed_counts_as_done(desk: Desk) -> None:
     assert letters(desk).discard(Selection(), reason="asked acme", actor=ann) == 0
     with pytest.raises(Forbidden, match="viewer cannot close dead letters"):
         letters(desk).discard(Selection(), reason="asked acme", actor=Actor("eve", Role.VIEWER))
-    assert letters(desk).discard(Selection(DeadFilter(tenant="acme")), reason="asked acme", applied=True) == 1
+    assert letters(desk).discard(Selection(DeadLetterFilter(tenant="acme")), reason="asked acme", applied=True) == 1
     assert operations.show(one).effect == "applied"
     assert letters(desk).discard(Selection(), reason="once more") == 0
 
@@ -95,7 +95,7 @@ def test_a_corrected_job_is_new_work_and_closes_the_old(desk: Desk) -> None:
         (old.handler, old.tenant, old.destination, old.policy_version)
     ]
     assert operations.timeline(one)[-1].text.endswith(f"the new delivery is {made}")
-    assert operations.dead().items == []
+    assert operations.dead_letters().items == []
     with pytest.raises(NotFound, match="closed"):
         letters(desk).correct(one, {"n": 3}, reason="again")
 
@@ -118,7 +118,7 @@ def test_a_release_and_a_discard_at_once_leave_one_of_them(desk: Desk, first: st
     """Whoever holds the delivery is done first; the other finds what then is, not what it saw before it waited."""
     bury(desk, "a")
     plan = Plans(desk.ledger).create(Selection(), reason="mended", start=True)
-    seen = letters(desk).look(Selection())
+    seen = letters(desk).preview(Selection())
     begun, waited = threading.Event(), threading.Event()
 
     def hold(tx: Any, now: int) -> Any:
@@ -142,6 +142,6 @@ def test_a_release_and_a_discard_at_once_leave_one_of_them(desk: Desk, first: st
         waited.set()
         one.result()
         assert first == "discard" or other.result() == 0
-    (letter,) = Operations(desk.ledger).dead(DeadFilter(state=None)).items
+    (letter,) = Operations(desk.ledger).dead_letters(DeadLetterFilter(state=None)).items
     assert letter.state == ("redriven" if first == "release" else "discarded")
     assert Plans(desk.ledger).show(plan.id).progress.released == (first == "release")

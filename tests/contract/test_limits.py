@@ -18,7 +18,7 @@ from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, SECOND, STAR
 
 from redrive.domain import identity
 from redrive.domain.gates import Gate, GateKind, Limit, Rate, WhenFull
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.domain.units import MINUTE
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.integrity.verify import verify
@@ -496,7 +496,7 @@ class Claimers:
 
 
 def claim(ledger: Any, worker: int, want: int) -> list[Any]:
-    return list(asyncio.run(ledger.claim(worker, [JOB], Wants(want), LEASE)).leases)
+    return list(asyncio.run(ledger.claim(worker, [JOB], LaneDemand(want), LEASE)).leases)
 
 
 @pytest.mark.full_except("sqlite")

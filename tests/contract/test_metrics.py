@@ -32,7 +32,7 @@ from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.domain.worker_report import TenantTally, WorkerReport
 from redrive.errors import PayloadTooLarge
 from redrive.insight.metrics import exposition
-from redrive.ledger.base import Accept
+from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.stats import gauges
 from redrive.ledger.stats.status import status
@@ -44,7 +44,7 @@ from redrive.operations.pausing import Pausing
 from redrive.recovery.plans import Pacing, Plans
 from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
-from redrive.worker.counts import Counts
+from redrive.worker.counts import AttemptCounters
 
 RULES = BreakerRules()
 DECISIONS = "redrive_enqueue_decisions_total"
@@ -79,13 +79,13 @@ def work(desk: Desk, outcome: Outcome, *, took: int = SECOND, worker: int | None
     """A new delivery and one attempt at it, which its worker reports."""
     made = desk.enqueue(f"{desk.now}", **facts)
     lease = desk.attempt(outcome, made.seq)
-    counts = Counts()
+    counts = AttemptCounters()
     counts.ended(lease, outcome, took)
     tell(desk, counts, worker)
     desk.pass_time(1)
 
 
-def tell(desk: Desk, counts: Counts, worker: int | None = None) -> None:
+def tell(desk: Desk, counts: AttemptCounters, worker: int | None = None) -> None:
     ends, succeeded = counts.take()
     report = WorkerReport(ends=ends, succeeded=succeeded)
     asyncio.run(desk.ledger.report(worker or desk.worker, report, RULES))
@@ -151,7 +151,7 @@ def test_a_destination_without_work_for_a_week_gives_its_place_to_another(
     desk.now = START + counters.KEPT_US - MINUTE
     work(desk, OK, destination="early")
     desk.now = START + counters.KEPT_US + MINUTE
-    tell(desk, Counts())
+    tell(desk, AttemptCounters())
     work(desk, OK, destination="new")
     assert {where[-1] for where in scrape(desk).all("redrive_attempts_total", *WHERE)} == {"other", "new"}
 
@@ -172,7 +172,7 @@ def test_completion_is_the_time_from_due_to_delivered_over_every_attempt(desk: D
     desk.pass_time(HOUR)
     desk.attempt(BUSY, made.seq)
     desk.pass_time(30 * SECOND)
-    lease, counts = desk.attempt(OK, made.seq), Counts()
+    lease, counts = desk.attempt(OK, made.seq), AttemptCounters()
     counts.ended(lease, OK, 2 * SECOND)
     tell(desk, counts)
     page, name = scrape(desk), "redrive_delivery_completion_seconds"
@@ -187,7 +187,7 @@ def test_an_attempt_whose_worker_was_lost_is_counted_by_who_reaps_it(desk: Desk)
     desk.pass_time(31 * SECOND)
     reaped = asyncio.run(desk.ledger.reap(100, [0.5], ROUTES))
     assert reaped.lost == (("job", "acme"),)
-    counts = Counts()
+    counts = AttemptCounters()
     counts.lost(reaped.lost)
     tell(desk, counts)
     page = scrape(desk)
@@ -202,7 +202,7 @@ def test_enqueues_are_counted_by_what_became_of_them(new: Desk) -> None:
     for key in ("a", "b", "a", "a"):
         desk.enqueue(key)
     assert desk.enqueue("b", b"[1]").decided == "conflict"
-    desk.ledger.take(Accept("library", "tests", [desk.item("c")]), {PayloadTooLarge.code: 2})
+    desk.ledger.take(EnqueueRequest("library", "tests", [desk.item("c")]), {PayloadTooLarge.code: 2})
     duplicates, end = 2, time.monotonic() + 15
     while desk.dialect == "postgresql" and scrape(desk)(DECISIONS, decision="created") < 3:
         # The server publishes what a session did at the end of a later transaction, about once a second.

@@ -12,7 +12,7 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
 from redrive.domain.units import HOUR, SECOND
 from redrive.insight.overview import Overview
-from redrive.insight.situation import Cause, Does, Situation
+from redrive.insight.situation import HealthLevel, OverallStatus, SystemSummary
 from redrive.ledger.records import Count
 from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tables.destinations import DestinationRow
@@ -28,7 +28,7 @@ def desk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Desk]:
         yield made
 
 
-def look(desk: Desk, tenant: str | None = None) -> Situation:
+def look(desk: Desk, tenant: str | None = None) -> SystemSummary:
     desk.change("UPDATE @worker SET seen_at = ?", desk.now)
     return Overview(desk.ledger).situation(3 * HOUR, tenant=tenant)
 
@@ -36,18 +36,18 @@ def look(desk: Desk, tenant: str | None = None) -> Situation:
 @pytest.mark.promise("console-says-why")
 @pytest.mark.full_except("sqlite")
 def test_each_cause_is_said_while_it_is_the_worst(desk: Desk) -> None:
-    assert look(desk).cause is Cause.EMPTY
+    assert look(desk).cause is OverallStatus.EMPTY
     desk.attempt(OK, desk.enqueue("a").seq)
-    assert look(desk).cause is Cause.FINE
+    assert look(desk).cause is OverallStatus.FINE
     desk.attempt(REFUSED, desk.enqueue("b").seq)
     found = look(desk)
-    assert (found.cause, found.dead, found.standings[0].dead) == (Cause.DYING, 1, {"http_4xx": 1})
+    assert (found.cause, found.dead, found.standings[0].dead) == (OverallStatus.DYING, 1, {"http_4xx": 1})
     desk.enqueue("c", destination="other")
     Pausing(desk.ledger).pause(Gate(GateKind.DESTINATION, "other"), reason="moving", actor="ada")
     found = look(desk)
     assert (found.cause, found.worst and found.worst.does, found.worst and found.worst.waits) == (
-        Cause.KEPT_BACK,
-        Does.PAUSED,
+        OverallStatus.KEPT_BACK,
+        HealthLevel.PAUSED,
         1,
     )
     began = desk.now
@@ -57,16 +57,16 @@ def test_each_cause_is_said_while_it_is_the_worst(desk: Desk) -> None:
     worst = found.worst
     assert worst is not None
     assert worst.answers is not None
-    assert (found.cause, worst.destination, worst.does) == (Cause.FAILING, "job", Does.FAILS)
+    assert (found.cause, worst.destination, worst.does) == (OverallStatus.FAILING, "job", HealthLevel.FAILS)
     assert worst.since_at == began, "since the first failure after the last success, which was the refusal"
     assert (worst.answers.category, worst.answers.workers) == ("timeout_sent", 1)
     desk.enqueue("e", handler="webhook", destination="x")
     desk.change("UPDATE @worker SET routes = ?", '[["job", 1]]')
-    assert look(desk).cause is Cause.UNSERVED
+    assert look(desk).cause is OverallStatus.UNSERVED
     Pausing(desk.ledger).pause(Gate(GateKind.ALL), reason="moving", actor="ada")
-    assert look(desk).cause is Cause.PAUSED
+    assert look(desk).cause is OverallStatus.PAUSED
     desk.change("UPDATE @worker SET stopped_at = ?", desk.now)
-    assert look(desk).cause is Cause.NO_WORKER
+    assert look(desk).cause is OverallStatus.NO_WORKER
 
 
 @pytest.mark.promise("console-says-why")
@@ -74,12 +74,12 @@ def test_all_is_not_well_while_due_work_waits_for_long_or_a_tenant_is_paused(des
     desk.attempt(OK, desk.enqueue("done").seq)
     waits = desk.enqueue("waits")
     desk.pass_time(4 * MINUTE)
-    assert look(desk).cause is Cause.FINE
+    assert look(desk).cause is OverallStatus.FINE
     desk.pass_time(MINUTE)
     found = look(desk)
     assert found.stuck is not None
     assert (found.cause, found.stuck.since_at, found.stuck.reason.code) == (
-        Cause.WAITS,
+        OverallStatus.WAITS,
         desk.now - 5 * MINUTE,
         "in_line",
     )
@@ -87,12 +87,16 @@ def test_all_is_not_well_while_due_work_waits_for_long_or_a_tenant_is_paused(des
     for tenant in (None, "acme"):
         found = look(desk, tenant)
         assert found.stuck is not None
-        assert (found.cause, found.stuck.reason.code, found.stuck.reason.over) == (Cause.WAITS, "paused", "tenant acme")
+        assert (found.cause, found.stuck.reason.code, found.stuck.reason.over) == (
+            OverallStatus.WAITS,
+            "paused",
+            "tenant acme",
+        )
     desk.cancel(waits.seq)
     found = look(desk)
-    assert (found.cause, found.stuck, [pause.name for pause in found.pauses]) == (Cause.WAITS, None, ["acme"])
+    assert (found.cause, found.stuck, [pause.name for pause in found.pauses]) == (OverallStatus.WAITS, None, ["acme"])
     desk.attempt(OK, desk.enqueue("theirs", tenant="zoe").seq)
-    assert look(desk, "zoe").cause is Cause.FINE
+    assert look(desk, "zoe").cause is OverallStatus.FINE
 
 
 def test_a_history_tells_since_when_a_destination_fails(desk: Desk) -> None:
@@ -122,7 +126,7 @@ def test_what_a_destination_answered_is_told_though_its_newest_deliveries_wait(d
     worst = look(desk).worst
     assert worst is not None
     assert worst.answers is not None
-    assert (worst.does, worst.answers.status, worst.waits > 50) == (Does.FAILS, 503, True)
+    assert (worst.does, worst.answers.status, worst.waits > 50) == (HealthLevel.FAILS, 503, True)
 
 
 @pytest.mark.promise("console-tenants")
@@ -182,7 +186,7 @@ def test_a_tenants_look_counts_nothing_of_others(desk: Desk) -> None:
         before.others,
     )
     assert look(desk).dead == 8
-    assert look(desk, "nobody").cause is Cause.EMPTY
+    assert look(desk, "nobody").cause is OverallStatus.EMPTY
 
 
 def test_deliveries_are_found_by_what_their_producer_calls_them(desk: Desk) -> None:
@@ -190,8 +194,8 @@ def test_deliveries_are_found_by_what_their_producer_calls_them(desk: Desk) -> N
     desk.enqueue("A-1")
     desk.enqueue("A-1", tenant="zoe")
     operations = Operations(desk.ledger)
-    found = operations.named("A-1", ["acme"])
+    found = operations.find_by_key("A-1", ["acme"])
     assert sorted((view.tenant, view.handler) for view in found) == [("acme", "job"), ("acme", "webhook")]
     event = next(view.event_id for view in found if view.event_id)
-    assert [view.handler for view in operations.named(event, ["acme"])] == ["webhook"]
-    assert operations.named(event, ["zoe"]) == operations.named("A-2", ["acme", "zoe"]) == []
+    assert [view.handler for view in operations.find_by_key(event, ["acme"])] == ["webhook"]
+    assert operations.find_by_key(event, ["zoe"]) == operations.find_by_key("A-2", ["acme", "zoe"]) == []

@@ -11,7 +11,7 @@ from tests.acceptance.engine_support import assert_verified, drain
 from tests.contract.reads_support import LEDGERS, START, opened, place
 
 from redrive import UNIQUE, Context, JobSpec, Redrive
-from redrive.doctor.loops import ANY_PAYLOAD, Link, loops
+from redrive.doctor.loops import ANY_PAYLOAD, JobLink, loops
 from redrive.doctor.rules import Rule
 from redrive.ledger.queries import timeline
 
@@ -25,7 +25,7 @@ def app(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Redrive]:
 
 
 def looping(app: Redrive) -> dict[str, int]:
-    suspects = app.examine().suspects
+    suspects = app.diagnose().suspects
     return {one.delivery.destination: one.alike for one in suspects if one.findings[0].rule is Rule.ENQUEUE_LOOP}
 
 
@@ -70,6 +70,6 @@ def test_a_fan_out_is_no_loop_and_hides_its_parent_from_other_tenants(app: Redri
 
 
 def test_changing_payloads_need_a_longer_chain() -> None:
-    links = [Link((n + 1).to_bytes(16), n.to_bytes(16), "page", bytes([n])) for n in range(ANY_PAYLOAD)]
+    links = [JobLink((n + 1).to_bytes(16), n.to_bytes(16), "page", bytes([n])) for n in range(ANY_PAYLOAD)]
     assert list(loops(links[1:])) == []
     assert [found[:2] for found in loops(links)] == [("page", ANY_PAYLOAD)]

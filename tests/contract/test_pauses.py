@@ -15,10 +15,10 @@ import pytest
 from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, START, Desk, place
 from tests.wording import mentions
 
-from redrive.domain.delivery import Disposition, Hold
+from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.policy import Jitter, Policy
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.integrity.verify import verify
@@ -129,11 +129,11 @@ def test_a_pause_is_in_force_for_other_connections_at_once_and_charges_nothing(d
     try:
         desk.pause(TENANT)
         for _ in range(3):
-            assert asyncio.run(other.claim(desk.worker, [("job", 1)], Wants(10), 30 * SECOND)).leases == []
+            assert asyncio.run(other.claim(desk.worker, [("job", 1)], LaneDemand(10), 30 * SECOND)).leases == []
         state = desk.state(seq)
         assert (state["attempt"], state["fence"], state["deferrals"]) == (0, 0, 0)
         desk.resume(TENANT)
-        (lease,) = asyncio.run(other.claim(desk.worker, [("job", 1)], Wants(10), 30 * SECOND)).leases
+        (lease,) = asyncio.run(other.claim(desk.worker, [("job", 1)], LaneDemand(10), 30 * SECOND)).leases
         assert lease.seq == seq
     finally:
         other.close()
@@ -149,7 +149,7 @@ def test_nothing_starts_after_a_pause_has_returned_however_many_claim(desk: Offi
 
     def claim(number: int) -> None:
         while not stop.is_set():
-            if asyncio.run(others[number].claim(desk.worker, [("job", 1)], Wants(1), 30 * SECOND)).leases:
+            if asyncio.run(others[number].claim(desk.worker, [("job", 1)], LaneDemand(1), 30 * SECOND)).leases:
                 started.set()
             claims[number] += 1
 
@@ -199,7 +199,7 @@ def test_a_pause_ends_by_itself(desk: Office) -> None:
     assert desk.reserve() == []
     desk.pass_time(1)
     assert len(desk.reserve()) == 1, "its time is over, whether or not anybody has written that down"
-    assert desk.pausing.board().pauses == ()
+    assert desk.pausing.active_pauses().pauses == ()
     desk.pass_time(MINUTE)
     desk.clean_up()
     ((ended_at, why, by),) = desk.ask("SELECT ended_at, ended_why, ended_by FROM @pause")
@@ -235,7 +235,7 @@ def test_a_new_pause_takes_the_place_of_one_whose_time_is_over(desk: Office) -> 
         (None, None),
     ]
     desk.clean_up()
-    assert len(desk.pausing.board().pauses) == 1, "the end of the first is not the end of the second"
+    assert len(desk.pausing.active_pauses().pauses) == 1, "the end of the first is not the end of the second"
 
 
 @pytest.mark.parametrize("more", [{"for_us": 0}, {"reason": " "}, {"actor": "a\nb"}], ids=str)
@@ -264,8 +264,8 @@ def test_a_credential_scope_is_paused_for_all_its_destinations(desk: Office) -> 
     gate = Gate(GateKind.CREDENTIAL, "keys")
     desk.pause(gate, stop_age=True)
     assert desk.reserve() == []
-    assert desk.pausing.board().over("webhook", "d1", "acme") == list(desk.pausing.board().pauses)
-    assert desk.pausing.board().over("job", "d1", "acme") == []
+    assert desk.pausing.active_pauses().over("webhook", "d1", "acme") == list(desk.pausing.active_pauses().pauses)
+    assert desk.pausing.active_pauses().over("job", "d1", "acme") == []
     desk.pass_time(2 * HOUR)
     desk.reap()
     desk.resume(gate)
@@ -620,19 +620,22 @@ def test_a_destinations_hold_and_an_operators_do_not_undo_each_other(desk: Offic
     else:
         disable(desk, "d1", False)
         desk.pausing.hold(name, reason="suspect")
-    assert (desk.state(held)["hold"], desk.state(other)["hold"]) == (Hold.OPERATOR, Hold.DESTINATION_DISABLED)
+    assert (desk.state(held)["hold"], desk.state(other)["hold"]) == (
+        HoldReason.OPERATOR,
+        HoldReason.DESTINATION_DISABLED,
+    )
     assert verify(desk.ledger).ok
     with pytest.raises(Conflict, match="its destination is disabled") as refused:
         desk.pausing.release(desk.name(other), reason="x")
     assert str(refused.value.hint).endswith(": redrive destination enable d1 --tenant acme")
     disable(desk, "d1", True)
-    assert (desk.state(held)["hold"], desk.state(other)["hold"]) == (Hold.OPERATOR, Hold.NONE)
+    assert (desk.state(held)["hold"], desk.state(other)["hold"]) == (HoldReason.OPERATOR, HoldReason.NONE)
     disable(desk, "d1", False)
     assert desk.pausing.release(name, reason="fine") is False
-    assert desk.state(held)["hold"] == Hold.DESTINATION_DISABLED
+    assert desk.state(held)["hold"] == HoldReason.DESTINATION_DISABLED
     assert verify(desk.ledger).ok
     disable(desk, "d1", True)
-    assert desk.state(held)["hold"] == Hold.NONE
+    assert desk.state(held)["hold"] == HoldReason.NONE
     assert len(desk.reserve(5)) == 2
 
 
@@ -644,5 +647,5 @@ def test_what_nobody_holds_is_not_released(desk: Office) -> None:
         desk.pausing.hold("dlv_" + "0" * 26, reason="x")
     with pytest.raises(InvalidInput):
         desk.pausing.hold(desk.name(seq), reason="")
-    assert desk.state(seq)["hold"] == Hold.NONE
+    assert desk.state(seq)["hold"] == HoldReason.NONE
     assert desk.now >= START

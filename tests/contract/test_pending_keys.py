@@ -194,7 +194,7 @@ def test_doctor_accepts_a_recurring_key(app: Redrive, desk: Desk) -> None:
     for _ in range(8):
         app.enqueue_many([JobSpec("job", {"user": 1}, 1, if_pending="keep")] * 2)
         desk.kill([BUSY, OK])
-    assert app.examine().suspects == ()
+    assert app.diagnose().suspects == ()
 
 
 @pytest.mark.parametrize(

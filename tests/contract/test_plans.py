@@ -18,17 +18,17 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.domain.release import State
+from redrive.domain.release import ReplayState
 from redrive.domain.units import HOUR, SECOND
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.insight.why import Insight
-from redrive.ledger.queries.filters import DeadFilter
+from redrive.ledger.queries.filters import DeadLetterFilter
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import append_audit
 from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing
 from redrive.recovery.access import sees_redrive
-from redrive.recovery.plans import Difference, Plans
+from redrive.recovery.plans import PlanDiff, Plans
 from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
 from redrive.webhooks.probe import TESTED
@@ -69,8 +69,8 @@ def test_a_changed_destination_is_proof_until_a_test_of_it_fails(desk: Desk, app
     probed(desk, ok=False)
     refused()
     desk.pass_time(SECOND)
-    app.destinations.change("billing", DestinationSettings("https://example.com/v2"), tenant="acme")
-    assert [(one.name, one.ok) for one in plans.look(Selection()).evidence] == [("changed", True), ("tested", False)]
+    app.destinations.update("billing", DestinationSettings("https://example.com/v2"), tenant="acme")
+    assert [(one.name, one.ok) for one in plans.preview(Selection()).evidence] == [("changed", True), ("tested", False)]
     probed(desk, ok=False)
     refused()
     probed(desk, ok=True)
@@ -95,18 +95,18 @@ def test_a_plans_own_deaths_say_since_when_something_must_have_changed(desk: Des
     releases.start(plan.id)
     stepped(desk, plan)
     desk.attempt(REFUSED)
-    assert stepped(desk, plan).state is State.HALTED
+    assert stepped(desk, plan).state is ReplayState.HALTED
     with pytest.raises(Conflict, match=same):
         releases.resume(plan.id, reason="perhaps now")
     probed(desk, ok=True)
-    assert releases.resume(plan.id, reason="mended now").state is State.RELEASING
+    assert releases.resume(plan.id, reason="mended now").state is ReplayState.RELEASING
 
 
 @pytest.mark.promise("api-tenants", "console-tenants")
 def test_the_digest_of_a_plan_is_of_what_whoever_sees_it_knows(desk: Desk) -> None:
     """Numbers of dead letters count up over everybody's work, and a digest of them can be guessed."""
     dead = bury(desk, "a", "b")
-    digest = Plans(desk.ledger).look(Selection(deliveries=dead)).digest
+    digest = Plans(desk.ledger).preview(Selection(deliveries=dead)).digest
     assert digest == hashlib.sha256(",".join(f"{one}.0" for one in reversed(dead)).encode()).hexdigest()
 
 
@@ -117,7 +117,7 @@ def test_a_plan_says_whose_receiver_recognises_repeats(desk: Desk) -> None:
         for _ in desk.publish(key, ["billing", "shipping"], policy=once):
             desk.attempt(UNSURE)
     desk.attempt(SEEN, desk.publish("c", ["billing"])[0])
-    found = {group.destination: group for group in Plans(desk.ledger).look(Selection()).groups}
+    found = {group.destination: group for group in Plans(desk.ledger).preview(Selection()).groups}
     assert {name: (group.again, group.in_doubt, group.recognised) for name, group in found.items()} == {
         "billing": (2, 2, True),
         "shipping": (2, 2, False),
@@ -134,8 +134,8 @@ def test_who_is_at_another_url_since_recognises_nothing_of_what_went_out_before(
 
     def recognised(**changes: Any) -> bool:
         desk.pass_time(SECOND)
-        app.destinations.change("billing", replace(there, **changes), tenant="acme")
-        (group,) = Plans(desk.ledger).look(Selection()).groups
+        app.destinations.update("billing", replace(there, **changes), tenant="acme")
+        (group,) = Plans(desk.ledger).preview(Selection()).groups
         return group.recognised
 
     assert recognised(excerpt=100)
@@ -143,7 +143,7 @@ def test_who_is_at_another_url_since_recognises_nothing_of_what_went_out_before(
     desk.change("UPDATE @dead_letter SET state = 'discarded'")
     for key, outcome, knows in (("c", UNSURE, False), ("d", SEEN, True)):
         desk.attempt(outcome, desk.publish(key, ["billing"], policy=replace(POLICY, max_attempts=1))[0])
-        (group,) = Plans(desk.ledger).look(Selection()).groups
+        (group,) = Plans(desk.ledger).preview(Selection()).groups
         assert group.recognised is knows, "by who is there now"
 
 
@@ -156,12 +156,12 @@ def test_one_tenants_change_is_no_proof_for_another(desk: Desk, app: Redrive) ->
         shop = app.destinations.add("shop", there, tenant=tenant).destination_id
         bury(desk, tenant, handler="webhook", destination=shop, tenant=tenant)
     desk.pass_time(SECOND)
-    app.destinations.change("shop", replace(there, url="https://example.com/v2"), tenant="acme")
+    app.destinations.update("shop", replace(there, url="https://example.com/v2"), tenant="acme")
     plans = Plans(desk.ledger, RecoveryRules(proof_for=frozenset({"permanent"})))
-    assert plans.look(Selection()).without_change(restart_counts=True) == ["shop of tenant zoe"]
+    assert plans.preview(Selection()).without_change(restart_counts=True) == ["shop of tenant zoe"]
     with pytest.raises(Conflict, match=r"no evidence.* shop .*tenant zoe"):
         plans.create(Selection(), reason="mended", pacing=FAST)
-    assert plans.create(Selection(DeadFilter(tenant="acme")), reason="mended", pacing=FAST).selected == 1
+    assert plans.create(Selection(DeadLetterFilter(tenant="acme")), reason="mended", pacing=FAST).selected == 1
 
 
 @pytest.mark.promise("redrive-bounds")
@@ -171,21 +171,21 @@ def test_a_change_is_proof_though_another_destination_has_failed_since(desk: Des
     mended, failing = (app.destinations.add(name, there, tenant="acme") for name in ("mended", "failing"))
     bury(desk, "a", handler="webhook", destination=mended.destination_id)
     desk.pass_time(SECOND)
-    app.destinations.change("mended", replace(there, url="https://example.com/v2"), tenant="acme")
+    app.destinations.update("mended", replace(there, url="https://example.com/v2"), tenant="acme")
     desk.pass_time(SECOND)
     bury(desk, "b", handler="webhook", destination=failing.destination_id)
-    assert Plans(desk.ledger).look(Selection()).without_change(restart_counts=True) == ["failing"]
+    assert Plans(desk.ledger).preview(Selection()).without_change(restart_counts=True) == ["failing"]
 
 
 def test_what_has_changed_is_told_of_a_plan_of_named_deliveries_too(desk: Desk) -> None:
     one, two, _ = bury(desk, "a", "b", "c")
     plans = Plans(desk.ledger)
     plan = plans.create(of(one, two), reason="mended", pacing=FAST)
-    assert plans.diff(plan.id) == Difference({}, {}, 0)
+    assert plans.diff(plan.id) == PlanDiff({}, {}, 0)
     Pausing(desk.ledger).pause(Gate(GateKind.HANDLER, "job"), reason="moving")
     assert plans.diff(plan.id).left_out == {"paused": 2}
     desk.change("UPDATE @dead_letter SET state = 'discarded'")
-    assert plans.diff(plan.id) == Difference({"closed": 2}, {}, 0)
+    assert plans.diff(plan.id) == PlanDiff({"closed": 2}, {}, 0)
 
 
 @pytest.mark.promise("api-tenants")
@@ -208,7 +208,7 @@ def test_what_was_cancelled_is_left_out(desk: Desk) -> None:
     cancelled = printed(desk.enqueue("a").delivery_id)
     Operations(desk.ledger).cancel(cancelled, reason="not wanted")
     (dead,) = bury(desk, "b")
-    found = Plans(desk.ledger).look(of(cancelled, dead))
+    found = Plans(desk.ledger).preview(of(cancelled, dead))
     assert (found.selected, found.left_out) == (1, {"closed": 1})
     plan = Plans(desk.ledger).create(of(cancelled, dead), reason="mended", pacing=FAST, start=True)
     assert plan.selected == 1

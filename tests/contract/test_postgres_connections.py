@@ -13,10 +13,10 @@ import pytest
 from tests.acceptance.cli_rig import until
 from tests.contract.harness import JOB, LEASE, work
 
-from redrive.domain.delivery import Closed, Closing
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus
 from redrive.domain.outcome import DELIVERED
-from redrive.domain.ports import Wants
-from redrive.ledger.base import Accept
+from redrive.domain.ports import LaneDemand
+from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.opening import create
 from redrive.ledger.postgres import connections
 from redrive.ledger.postgres.ledger import PostgresLedger
@@ -52,7 +52,7 @@ def backend(ledger):
 
 async def poll(ledger, worker):
     await asyncio.gather(
-        ledger.claim(worker, [JOB], Wants(1), LEASE), ledger.extend(worker, [], LEASE), ledger.next_due([JOB])
+        ledger.claim(worker, [JOB], LaneDemand(1), LEASE), ledger.extend(worker, [], LEASE), ledger.next_due([JOB])
     )
 
 
@@ -106,8 +106,8 @@ def test_a_borrower_recovers_when_the_listen_connection_is_lost(admin, database)
 def test_heartbeats_keep_their_own_connection_only_while_leases_are_held(admin, database):
     with closing(PostgresLedger(f"{database}?notify=off", "test")) as ledger:
         worker = asyncio.run(ledger.register_worker("w", [JOB]))
-        ledger.take(Accept("library", "tests", [work("a")]), {})
-        (lease,) = asyncio.run(ledger.claim(worker, [JOB], Wants(1), LEASE)).leases
+        ledger.take(EnqueueRequest("library", "tests", [work("a")]), {})
+        (lease,) = asyncio.run(ledger.claim(worker, [JOB], LaneDemand(1), LEASE)).leases
         assert not ledger.extend_sync(worker, [(lease.seq, lease.fence)], LEASE).lost
         until(lambda: count(admin) == 2)
         ledger.extend_sync(worker, [], LEASE)
@@ -125,14 +125,14 @@ def test_a_busy_worker_shares_its_connection_when_the_server_refuses_more(postgr
         other.execute(f'ALTER DATABASE "{admin.info.dbname}" ALLOW_CONNECTIONS false')
         try:
             ledger._transactions.connections._busy_until = float("inf")
-            ledger.take(Accept("library", "tests", [work("a")]), {})
-            (lease,) = asyncio.run(ledger.claim(worker, [JOB], Wants(1), LEASE)).leases
+            ledger.take(EnqueueRequest("library", "tests", [work("a")]), {})
+            (lease,) = asyncio.run(ledger.claim(worker, [JOB], LaneDemand(1), LEASE)).leases
             with ThreadPoolExecutor(4) as threads:
                 beats = threads.map(lambda _: ledger.extend_sync(worker, [(lease.seq, lease.fence)], LEASE), range(4))
                 assert len(set(threads.map(lambda _: backend(ledger), range(20)))) == 1
                 assert not any(beat.lost for beat in beats)
-            assert asyncio.run(ledger.close_attempts(worker, [Closing.of(lease, DELIVERED, 0.0, 1)])) == [
-                Closed.APPLIED
+            assert asyncio.run(ledger.close_attempts(worker, [AttemptCompletion.of(lease, DELIVERED, 0.0, 1)])) == [
+                CompletionStatus.APPLIED
             ]
         finally:
             other.execute(f'ALTER DATABASE "{admin.info.dbname}" ALLOW_CONNECTIONS true')

@@ -12,7 +12,7 @@ from tests.contract.fair_support import JOB, LEASE, Line
 from tests.contract.reads_support import SECOND, Desk
 
 from redrive.domain import identity
-from redrive.domain.delivery import Stage
+from redrive.domain.delivery import QueueStage
 from redrive.domain.gates import GateKind
 
 
@@ -74,7 +74,7 @@ def test_workers_of_the_release_before_take_suspects_only_where_nobody_else_does
     """Nobody else: no live worker of a later release that has the handler."""
     desk = line.desk
     suspects = line.add(2)
-    line.change_state(suspects, stage=Stage.SOLO)
+    line.change_state(suspects, stage=QueueStage.SOLO)
     (usual,) = line.add(1)
     call = "SELECT seq FROM {schema}.reserve_1($1, ARRAY[$2::bigint], '{0}', 10, $3, 0, false)"
 

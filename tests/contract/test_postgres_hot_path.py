@@ -17,16 +17,16 @@ from tests.contract.reads_support import Desk
 from tests.services.threads import no_new_threads
 
 from redrive.domain import identity
-from redrive.domain.delivery import Closed, Closing, Decided, Lease
+from redrive.domain.delivery import AcceptResult, AttemptCompletion, CompletionStatus, Lease
 from redrive.domain.gates import GateKind
 from redrive.domain.outcome import DELIVERED
 from redrive.domain.policy import Policy
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.errors import LedgerBusy
-from redrive.ledger.base import Accept
+from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.opening import create
 from redrive.ledger.postgres import accept
-from redrive.ledger.postgres.batch_writer import PendingOrder
+from redrive.ledger.postgres.batch_writer import PendingWrite
 from redrive.ledger.postgres.coalesce import Coalescer
 from redrive.ledger.postgres.connect import PostgresUrl, connect
 from redrive.ledger.postgres.ledger import PostgresLedger
@@ -88,15 +88,17 @@ def test_a_claim_whose_answer_came_is_not_handed_over_again_in_part(database: st
 
         async def enqueue(key: str, **fields: Any) -> int:
             item = work(key, policy=Policy(base="1us", cap="1us"), **fields)
-            return (await ledger.take_async(Accept("library", "tests", [item]), {}))[0].seq
+            return (await ledger.take_async(EnqueueRequest("library", "tests", [item]), {}))[0].seq
 
         async def claim() -> list[Lease]:
-            return (await ledger.claim(worker, [JOB, ("other", 1)], Wants(2), LEASE)).leases
+            return (await ledger.claim(worker, [JOB, ("other", 1)], LaneDemand(2), LEASE)).leases
 
         retried = await enqueue("a")
         (it,) = await claim()
-        ended = Closing(it.seq, it.fence, it.generation, it.attempt, it.started_at, it.deferrals, RETRYABLE, 0.0, 1)
-        assert await ledger.close_attempts(worker, [ended]) == [Closed.APPLIED]
+        ended = AttemptCompletion(
+            it.seq, it.fence, it.generation, it.attempt, it.started_at, it.deferrals, RETRYABLE, 0.0, 1
+        )
+        assert await ledger.close_attempts(worker, [ended]) == [CompletionStatus.APPLIED]
         limit = "INSERT INTO redrive.gate (kind, name, concurrency) VALUES (%s, 'job', 10)"
         conn.execute(limit, [int(GateKind.HANDLER)])
         fresh = await enqueue("b", handler="other", priority=3)
@@ -134,7 +136,7 @@ def test_a_batch_takes_its_keys_in_one_order_whatever_order_it_was_given_in(data
                 started.set()
                 return accept.accept_each(tx, "test", [last, first], "library", "tests")
 
-            return [made.decided == Decided.CREATED for made in desk.ledger.transact_sync(operation, "enqueue")]
+            return [made.decided == AcceptResult.CREATED for made in desk.ledger.transact_sync(operation, "enqueue")]
 
         with ThreadPoolExecutor(2) as threads, psycopg.connect(database, autocommit=True) as conn:
             holder = threads.submit(hold)
@@ -206,13 +208,13 @@ class Slow:
         self.groups: list[tuple[list[bytes], bool]] = []
         self.entered, self.go_on = threading.Event(), threading.Event()
 
-    def write(self, group: list[PendingOrder], notify: bool) -> list[PendingOrder]:
+    def write(self, group: list[PendingWrite], notify: bool) -> list[PendingWrite]:
         self.groups.append(([key for waiting in group for key in accept.keys_of(waiting.order)], notify))
         self.entered.set()
         assert self.go_on.wait(10)
         return []
 
-    def write_aside(self, waiting: PendingOrder, notify: bool, brief: bool) -> bool:
+    def write_aside(self, waiting: PendingWrite, notify: bool, brief: bool) -> bool:
         raise AssertionError("nobody waits for anybody")
 
 
@@ -224,18 +226,18 @@ class Aside(Slow):
         self.go_on.set()
         self.aside: list[list[bytes]] = []
 
-    def write(self, group: list[PendingOrder], notify: bool) -> list[PendingOrder]:
+    def write(self, group: list[PendingWrite], notify: bool) -> list[PendingWrite]:
         super().write(group, notify)
         return group if len(self.groups) > 1 else []
 
-    def write_aside(self, waiting: PendingOrder, notify: bool, brief: bool) -> bool:
+    def write_aside(self, waiting: PendingWrite, notify: bool, brief: bool) -> bool:
         self.aside.append(list(accept.keys_of(waiting.order)))
         return True
 
 
-def order(*keys: str) -> Accept:
+def order(*keys: str) -> EnqueueRequest:
     items = [work(key) for key in keys]
-    return Accept("library", "tests", items)
+    return EnqueueRequest("library", "tests", items)
 
 
 @pytest.mark.promise("postgres-coalesced")
@@ -285,7 +287,7 @@ def test_a_ledger_that_could_start_no_thread_claims_and_listens_when_it_can(data
         worker = asyncio.run(ledger.register_worker("w", [JOB]))
 
         def claim() -> list[Lease]:
-            return asyncio.run(ledger.claim(worker, [JOB], Wants(1), LEASE)).leases
+            return asyncio.run(ledger.claim(worker, [JOB], LaneDemand(1), LEASE)).leases
 
         with no_new_threads():
             with pytest.raises(LedgerBusy, match="can't start new thread"):

@@ -28,7 +28,7 @@ from redrive.errors import (
 )
 from redrive.ledger import migrate as rules
 from redrive.ledger import opening
-from redrive.ledger.migrate import Migration
+from redrive.ledger.migrate import SchemaMigration
 from redrive.ledger.postgres import install, migrate
 from redrive.ledger.postgres.connect import PostgresUrl, connect
 from redrive.ledger.postgres.tx import PsycopgTx
@@ -36,7 +36,7 @@ from redrive.ledger.postgres.tx import PsycopgTx
 ENVIRONMENT = "test"
 ALL = migrate.migrations()
 BOTH = install.functions()
-ADDING = Migration(
+ADDING = SchemaMigration(
     ALL[-1].version + 1,
     "adding",
     """-- Adds a column and a function whose body holds semicolons, percent signs and $1.
@@ -48,12 +48,12 @@ END
 $$;
 """,
 )
-CONTRACT = Migration(ADDING.version + 1, "contract", "-- breaking\nDROP FUNCTION {schema}.twice(integer);\n")
-LATER = Migration(ADDING.version + 2, "later", "CREATE TABLE {schema}.later (a integer);\n")
-FAILING = Migration(ADDING.version, "failing", "CREATE TABLE {schema}.half (a integer);\nSELECT 1 / 0;\n")
+CONTRACT = SchemaMigration(ADDING.version + 1, "contract", "-- breaking\nDROP FUNCTION {schema}.twice(integer);\n")
+LATER = SchemaMigration(ADDING.version + 2, "later", "CREATE TABLE {schema}.later (a integer);\n")
+FAILING = SchemaMigration(ADDING.version, "failing", "CREATE TABLE {schema}.half (a integer);\nSELECT 1 / 0;\n")
 
 
-def known(monkeypatch: pytest.MonkeyPatch, *steps: Migration) -> None:
+def known(monkeypatch: pytest.MonkeyPatch, *steps: SchemaMigration) -> None:
     """This release knows these steps."""
     monkeypatch.setattr(rules, "load", lambda package: steps)
 
@@ -328,7 +328,7 @@ def test_a_step_edited_after_it_was_applied_is_noticed(
     known(monkeypatch, *ALL, ADDING)
     opening.create(database, ENVIRONMENT)
     before = dump(postgres, database)
-    edited = Migration(ADDING.version, ADDING.name, ADDING.text + "\n-- one more word\n")
+    edited = SchemaMigration(ADDING.version, ADDING.name, ADDING.text + "\n-- one more word\n")
     known(monkeypatch, *ALL, edited, LATER)
     with pytest.raises(LedgerCorrupt, match=rf"migration {ADDING.version} .* checksum"):
         opening.create(database, ENVIRONMENT)
@@ -343,7 +343,7 @@ def test_a_step_that_must_wait_for_a_lock_gives_up_and_says_whose_it_is(
 ) -> None:
     opening.create(database, ENVIRONMENT)
     before = dump(postgres, database)
-    step = Migration(ADDING.version, "column", f"ALTER TABLE {{schema}}.{table} ADD COLUMN extra integer;\n")
+    step = SchemaMigration(ADDING.version, "column", f"ALTER TABLE {{schema}}.{table} ADD COLUMN extra integer;\n")
     known(monkeypatch, *ALL, step)
     monkeypatch.setattr(migrate, "LOCK_WAIT_S", 0.6)
     with psycopg.connect(database, application_name="nightly-report") as other:
@@ -364,7 +364,7 @@ def test_one_migration_waits_for_another(database: str, monkeypatch: pytest.Monk
     opening.create(database, ENVIRONMENT)
     known(monkeypatch, *ALL, ADDING)
     parsed = PostgresUrl.parse(database)
-    results: list[list[Migration]] = []
+    results: list[list[SchemaMigration]] = []
     with closing(connect(parsed)) as other:
         other.execute("BEGIN")
         other.execute("SELECT pg_advisory_xact_lock(hashtextextended('redrive.migrate.redrive', 0))")
@@ -440,7 +440,7 @@ def test_an_older_release_leaves_a_newer_ones_functions_alone(
     assert opening.create(database, ENVIRONMENT) == []
     assert dump(postgres, database) == before
     # Not even with a step that the newer release has left for the second phase.
-    known(monkeypatch, *ALL, Migration(ADDING.version, "held", "-- breaking\nSELECT 1;\n"))
+    known(monkeypatch, *ALL, SchemaMigration(ADDING.version, "held", "-- breaking\nSELECT 1;\n"))
     assert len(opening.create(database, ENVIRONMENT, finish=True)) == 1
     assert query(database, "SELECT redrive.told()") == [("new",)]
 

@@ -22,10 +22,10 @@ from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.ledger.postgres.statements import text_of
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.queries.builder import delivery_statement
-from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
+from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.queries.schema import compiled
 from redrive.ledger.queries.search import count_statement, dead_statement
-from redrive.ledger.statements import Named, texts
+from redrive.ledger.statements import StatementName, texts
 
 PREPARABLE = re.compile(r"(SELECT|INSERT|UPDATE|DELETE|WITH)\b")
 
@@ -392,7 +392,7 @@ def leader(found: list[dict[str, Any]]) -> str:
 def explained(conn: psycopg.Connection[Any], make: Any) -> list[dict[str, Any]]:
     with conn.transaction(force_rollback=True):
         tx = PsycopgTx(conn, "redrive")
-        tx.rows(Named("steady_plans"), ("on",))
+        tx.rows(StatementName("steady_plans"), ("on",))
         text, values = compiled(tx, make(tx))
         ((found,),) = conn.execute(f"EXPLAIN (FORMAT JSON) {text}", values)
     return list(nodes(found[0]["Plan"]))
@@ -423,14 +423,18 @@ def test_open_dead_letters_are_found_and_counted_by_their_indexes(
     shape: tuple[str, psycopg.Connection[Any]],
 ) -> None:
     _, conn = shape
-    tenant = explained(conn, lambda tx: dead_statement(tx, DeadFilter(tenant="t1"), 1000, 50))
+    tenant = explained(conn, lambda tx: dead_statement(tx, DeadLetterFilter(tenant="t1"), 1000, 50))
     no_scan(tenant, "tenant")
     assert leader(tenant) == "dead_letter_by_tenant"
-    for filters in (DeadFilter(), DeadFilter(since=1), DeadFilter(destination="d1", cause="permanent", category="dns")):
+    for filters in (
+        DeadLetterFilter(),
+        DeadLetterFilter(since=1),
+        DeadLetterFilter(destination="d1", cause="permanent", category="dns"),
+    ):
         for make in (dead_statement, count_statement):
             more: tuple[Any, ...] = (None, 50) if make is dead_statement else ()
             no_scan(explained(conn, lambda tx, m=make, a=more, f=filters: m(tx, f, *a)), str(filters))
-    for node in explained(conn, lambda tx: count_statement(tx, DeadFilter(), applied=True)):
+    for node in explained(conn, lambda tx: count_statement(tx, DeadLetterFilter(), applied=True)):
         if node.get("Relation Name") in ("attempt", "transition"):
             assert "seq" in node.get("Index Cond", ""), "what shows that a delivery took effect is read for all of them"
 

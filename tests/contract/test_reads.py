@@ -32,7 +32,7 @@ from tests.contract.reads_support import (
 )
 from tests.wording import mentions
 
-from redrive.domain.delivery import REPEATS_LISTED, DeadLetterState, Disposition, Hold
+from redrive.domain.delivery import REPEATS_LISTED, DeadLetterState, Disposition, HoldReason
 from redrive.domain.identity import delivery_id, from_text, to_text
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.units import HOUR, SECOND
@@ -41,7 +41,7 @@ from redrive.ledger.integrity.verify import repair_clock
 from redrive.ledger.queries import builder as lookup
 from redrive.ledger.queries import search, timeline
 from redrive.ledger.queries.schema import compiled
-from redrive.ledger.queries.search import DeadFilter, DeliveryFilter
+from redrive.ledger.queries.search import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import (
     Count,
     DeadLetterView,
@@ -99,7 +99,7 @@ def keys(desk: Desk, **filters: Any) -> list[str]:
 
 
 def dead(desk: Desk, **filters: Any) -> list[DeadLetterView]:
-    return desk.ledger.read_sync(lambda tx: search.search_dead(tx, DeadFilter(**filters), limit=1000)).items
+    return desk.ledger.read_sync(lambda tx: search.search_dead(tx, DeadLetterFilter(**filters), limit=1000)).items
 
 
 def look(desk: Desk, **more: Any) -> StatusView:
@@ -170,8 +170,8 @@ def test_every_record_prints_as_exact_json_without_a_payload(desk: Desk) -> None
         seqs = sorted({*churn.seqs, secret})
         found: list[Any] = [status.status(tx, desk.now)]
         found += search.search_deliveries(tx, DeliveryFilter(), limit=1000).items
-        found += search.search_dead(tx, DeadFilter(state=None), limit=1000).items
-        found += search.count_dead(tx, DeadFilter(state=None))
+        found += search.search_dead(tx, DeadLetterFilter(state=None), limit=1000).items
+        found += search.count_dead(tx, DeadLetterFilter(state=None))
         for seq in seqs:
             found += [timeline.show(tx, seq), *timeline.attempts(tx, seq), *timeline.timeline(tx, seq)]
         return found
@@ -478,8 +478,8 @@ FILTERS: list[tuple[dict[str, Any], str]] = [
     ({"dispositions": list(Disposition)}, "hgfedcba"),
     ({"held": True}, "d"),
     ({"held": False, "tenant": "t1"}, "gba"),
-    ({"hold": Hold.DESTINATION_DISABLED}, "d"),
-    ({"hold": Hold.DESTINATION_DISABLED, "dispositions": [Disposition.DEAD]}, ""),
+    ({"hold": HoldReason.DESTINATION_DISABLED}, "d"),
+    ({"hold": HoldReason.DESTINATION_DISABLED, "dispositions": [Disposition.DEAD]}, ""),
     ({"event_type": "order.paid"}, "d"),
     ({"event_types": ["invoice.*", "order.paid"]}, "d"),
     ({"event_types": []}, ""),
@@ -579,7 +579,7 @@ def test_a_cursor_that_0_3_0_gave_goes_on_where_it_stood(mixed: Desk) -> None:
     operations, of_deliveries, of_letters = Operations(mixed.ledger), "AAAAAAAAAAOKX97TOLEv", "AAAAAAAAAANV2RlG-PF9"
     every = operations.search().items
     assert operations.search(after=of_deliveries).items == every[-2:], "each names the third"
-    assert operations.dead(after=of_letters).items == operations.dead().items[-2:]
+    assert operations.dead_letters(after=of_letters).items == operations.dead_letters().items[-2:]
     for other in (of_letters, "AAAAAAAAAAA=", "AAAAAAAAAAOKX97TOLEw"):
         with pytest.raises(InvalidInput):
             operations.search(after=other)
@@ -591,7 +591,7 @@ def test_a_cursor_that_was_tampered_with_is_refused(mixed: Desk) -> None:
     page = mixed.ledger.read_sync(lambda tx: search.search_deliveries(tx, DeliveryFilter(), limit=2))
     cursor = page.next
     assert cursor is not None
-    dead_cursor = mixed.ledger.read_sync(lambda tx: search.search_dead(tx, DeadFilter(), limit=1)).next
+    dead_cursor = mixed.ledger.read_sync(lambda tx: search.search_dead(tx, DeadLetterFilter(), limit=1)).next
     forged = [cursor[:n] + ("A" if c != "A" else "B") + cursor[n + 1 :] for n, c in enumerate(cursor)]
     for text in [*forged, "", "7", "é", cursor + "=", cursor[:-1], cursor + cursor, f" {cursor}", dead_cursor]:
         with pytest.raises(InvalidInput) as caught:
@@ -725,7 +725,7 @@ def test_dead_letters_are_listed_and_counted_by_one_predicate(yard: Desk, filter
     letters = dead(yard, **filters)
     assert len(letters) == count
     assert [letter.number for letter in letters] == sorted((x.number for x in letters), reverse=True)
-    counts = yard.ledger.read_sync(lambda tx: search.count_dead(tx, DeadFilter(**filters)))
+    counts = yard.ledger.read_sync(lambda tx: search.count_dead(tx, DeadLetterFilter(**filters)))
     groups = Counter((x.destination, x.cause, x.category) for x in letters)
     assert {(c.destination, c.cause, c.category): c.count for c in counts} == groups
     for c in counts:
@@ -746,14 +746,14 @@ def test_dead_letters_of_a_time_are_counted_as_they_are_listed_however_far_it_re
     for since, until in [(0, None), (1, None), (3, None), (1, 5), (2, 3), (None, 4), (6, None)]:
         when = {"since": since, "until": until}
         filters = {name: START + at * HOUR // 2 for name, at in when.items() if at is not None}
-        counts = desk.ledger.read_sync(lambda tx, f=filters: search.count_dead(tx, DeadFilter(**f)))
+        counts = desk.ledger.read_sync(lambda tx, f=filters: search.count_dead(tx, DeadLetterFilter(**f)))
         assert sum(one.count for one in counts) == len(dead(desk, **filters)) == (until or 6) - (since or 0)
 
 
 @pytest.mark.full_except("postgres")
 def test_what_is_looked_for_a_part_at_a_time_is_the_same(yard: Desk) -> None:
     for filters, count in [({}, 6), ({"tenant": "t1"}, 4), ({"ambiguous": True}, 1), ({"event_type": "order.sent"}, 1)]:
-        chosen, found, after = DeadFilter(**filters), list[DeadLetterView](), None
+        chosen, found, after = DeadLetterFilter(**filters), list[DeadLetterView](), None
         while True:
             page = yard.ledger.read_sync(lambda tx, f=chosen, a=after: search.glance_dead(tx, f, a, 50, 2))
             found, after = found + page.items, page.next
@@ -761,8 +761,8 @@ def test_what_is_looked_for_a_part_at_a_time_is_the_same(yard: Desk) -> None:
                 break
         assert found == dead(yard, **filters)
         assert yard.ledger.read_sync(lambda tx, f=chosen: search.glance_count(tx, f, 50)) == Count(count)
-    assert yard.ledger.read_sync(lambda tx: search.glance_count(tx, DeadFilter(), 5)) == Count(5, more=True)
-    assert yard.ledger.read_sync(lambda tx: search.glance_count(tx, DeadFilter(ambiguous=False), 2)).more
+    assert yard.ledger.read_sync(lambda tx: search.glance_count(tx, DeadLetterFilter(), 5)) == Count(5, more=True)
+    assert yard.ledger.read_sync(lambda tx: search.glance_count(tx, DeadLetterFilter(ambiguous=False), 2)).more
 
 
 def test_deliveries_are_found_a_part_at_a_time(shelf: Desk) -> None:
@@ -783,7 +783,7 @@ def test_a_dead_letter_of_a_delivery_that_was_never_there_is_asked_for_by_a_wron
 
 
 def test_every_field_of_a_dead_filter_is_tried() -> None:
-    assert {name for filters, _ in DEAD_FILTERS for name in filters} == {f.name for f in fields(DeadFilter)}
+    assert {name for filters, _ in DEAD_FILTERS for name in filters} == {f.name for f in fields(DeadLetterFilter)}
 
 
 @pytest.mark.promise("exhausted-dead-letter")
@@ -833,7 +833,7 @@ def test_dead_letters_page_by_key(graves: Desk) -> None:
     found: list[int] = []
     after = None
     for _ in range(10):
-        page = graves.ledger.read_sync(lambda tx, a=after: search.search_dead(tx, DeadFilter(), a, 2))
+        page = graves.ledger.read_sync(lambda tx, a=after: search.search_dead(tx, DeadLetterFilter(), a, 2))
         found += [item.number for item in page.items]
         after = page.next
         if after is None:
@@ -853,7 +853,7 @@ def test_dead_letters_page_by_key(graves: Desk) -> None:
 )
 def test_open_dead_letters_are_found_by_their_indexes(graves: Desk, filters: dict[str, Any], index: str) -> None:
     def query(tx: Any) -> list[Any]:
-        chosen = DeadFilter(**filters)
+        chosen = DeadLetterFilter(**filters)
         return [search.dead_statement(tx, chosen, None, 50), search.count_statement(tx, chosen)]
 
     for statement in graves.ledger.read_sync(query):

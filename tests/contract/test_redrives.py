@@ -23,19 +23,19 @@ from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.policy import OnUnknown
 from redrive.domain.recovery import ATTEMPTS, MAX_GENERATIONS
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.domain.release import State
+from redrive.domain.release import ReplayState
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
 from redrive.insight.why import Insight
 from redrive.ledger.maintenance.purge import purge
-from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
+from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.sqlite.statements import numbered
 from redrive.ledger.statements import bare, sql, steady, texts
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.tx import Tx, int_array
 from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing
-from redrive.recovery.plans import Item, Pacing, Plans
+from redrive.recovery.plans import Pacing, Plans, ReplayItem
 from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
 
@@ -53,13 +53,13 @@ def desk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Desk]:
 def test_what_comes_back_is_the_same_delivery_under_a_small_budget_of_its_own(desk: Desk) -> None:
     (delivery,) = bury(desk, "a", policy=replace(POLICY, max_attempts=20))
     view = released(desk, of(delivery))
-    assert (view.state, view.progress.under_way) == (State.RELEASING, 1)
+    assert (view.state, view.progress.under_way) == (ReplayState.RELEASING, 1)
     sound(desk)
     for _ in range(ATTEMPTS):
         lease = desk.attempt(BUSY)
         assert (printed(lease.delivery_id), lease.generation, lease.payload) == (delivery, 1, b"{}")
     view = stepped(desk, view)
-    assert (view.state, view.failed) == (State.DONE, 1)
+    assert (view.state, view.failed) == (ReplayState.DONE, 1)
     assert desk.reserve() == []  # nothing brings it back by itself
     sound(desk)
 
@@ -71,10 +71,10 @@ def test_what_failed_again_in_a_redrive_is_found_and_brought_back_by_itself(desk
     desk.end_all([desk.closing(lease, end) for lease, end in zip(desk.reserve(2), (REFUSED, OK), strict=True)])
     bury(desk, "c", "d")
     operations = Operations(desk.ledger)
-    chosen = DeadFilter(redrive=view.id)
-    (letter,) = operations.dead(chosen).items
+    chosen = DeadLetterFilter(redrive=view.id)
+    (letter,) = operations.dead_letters(chosen).items
     assert (letter.delivery, letter.generation) == (first, 1)
-    assert sum(one.count for one in operations.dead_counts(chosen)) == 1
+    assert sum(one.count for one in operations.dead_letter_counts(chosen)) == 1
     assert [one.id for one in operations.search(DeliveryFilter(redrive=view.id)).items] == [second, first]
     assert released(desk, Selection(chosen)).selected == 1
 
@@ -84,10 +84,10 @@ def test_what_failed_again_in_a_redrive_is_looked_for_from_its_start_on(desk: De
     bury(desk, "a")
     view = released(desk)
     desk.attempt(REFUSED)
-    operations, chosen = Operations(desk.ledger), DeadFilter(redrive=view.id)
-    assert len(operations.dead(chosen).items) == 1
+    operations, chosen = Operations(desk.ledger), DeadLetterFilter(redrive=view.id)
+    assert len(operations.dead_letters(chosen).items) == 1
     desk.change("UPDATE @redrive SET started_at = ?", desk.now + HOUR)
-    assert (operations.dead(chosen).items, operations.dead_counts(chosen)) == ([], [])
+    assert (operations.dead_letters(chosen).items, operations.dead_letter_counts(chosen)) == ([], [])
 
 
 def explain(desk: Desk, name: str) -> str:
@@ -127,7 +127,7 @@ def test_what_another_redrive_has_is_looked_up_by_delivery(desk: Desk) -> None:
 def test_a_report_accounts_for_all_that_was_planned(desk: Desk) -> None:
     deliveries = bury(desk, *(f"k{n}" for n in range(6)))
     plans, releases = Plans(desk.ledger), Releases(desk.ledger)
-    plan = plans.create(Selection(DeadFilter(destination="job")), reason="mended", pacing=FAST)
+    plan = plans.create(Selection(DeadLetterFilter(destination="job")), reason="mended", pacing=FAST)
     assert plan.selected == 6
     # A success of one is reported late, and another is closed by somebody.
     desk.change("UPDATE @dead_letter SET state = 'discarded' WHERE seq = 1")
@@ -142,10 +142,10 @@ def test_a_report_accounts_for_all_that_was_planned(desk: Desk) -> None:
         desk.attempt(outcome)
     view = stepped(desk, plan)
     assert view.progress == (6, 4, 2, 2, 1)
-    assert view.state is State.RELEASING
+    assert view.state is ReplayState.RELEASING
     desk.attempt(OK)
     view = stepped(desk, plan)
-    assert (view.state, view.progress, view.progress.under_way) == (State.DONE, (6, 4, 2, 3, 1), 0)
+    assert (view.state, view.progress, view.progress.under_way) == (ReplayState.DONE, (6, 4, 2, 3, 1), 0)
     assert {(one.state, one.why): one.count for one in releases.reasons(plan.id)} == {
         ("failed", "http_4xx"): 1,
         ("skipped", "closed"): 1,
@@ -166,22 +166,22 @@ def test_what_would_do_harm_is_left_out_with_its_reason(desk: Desk) -> None:
     Pausing(desk.ledger).pause(Gate(GateKind.TENANT, "zoe"), reason="moving")
     bury(desk, "planned", destination="other")
     plans = Plans(desk.ledger)
-    plans.create(Selection(DeadFilter(destination="other")), reason="first", pacing=FAST)
-    found = plans.look(Selection())
+    plans.create(Selection(DeadLetterFilter(destination="other")), reason="first", pacing=FAST)
+    found = plans.preview(Selection())
     assert found.left_out == {"applied": 1, "in_doubt": 1, "paused": 1, "elsewhere": 1}
     assert (found.selected, found.applied) == (0, (late,))
     with pytest.raises(InvalidInput, match="excluded: 1 "):
         plans.create(Selection(), reason="mended")
-    assert plans.look(Selection(doubts_settled=True)).sample == (held,)
+    assert plans.preview(Selection(doubts_settled=True)).sample == (held,)
 
 
 @pytest.mark.promise("replay-leaves-out")
 def test_what_no_running_worker_knows_is_left_out(desk: Desk) -> None:
     bury(desk, "a")
     desk.change("UPDATE @worker SET routes = ?", '[["job", 2]]')
-    assert Plans(desk.ledger).look(Selection()).left_out == {"no_worker": 1}
+    assert Plans(desk.ledger).preview(Selection()).left_out == {"no_worker": 1}
     desk.pass_time(HOUR)
-    assert Plans(desk.ledger).look(Selection()).selected == 1, "nobody runs now: that says nothing"
+    assert Plans(desk.ledger).preview(Selection()).selected == 1, "nobody runs now: that says nothing"
 
 
 @pytest.mark.promise("replay-leaves-out")
@@ -205,7 +205,7 @@ def test_a_disabled_destination_is_left_out_and_new_dead_letters_show_in_the_dif
 @pytest.mark.full_except("sqlite")
 def test_other_tenants_work_is_neither_held_behind_a_release_nor_ended_otherwise(desk: Desk) -> None:
     bury(desk, *(f"k{n}" for n in range(30)))
-    view = released(desk, Selection(DeadFilter(tenant="acme")))
+    view = released(desk, Selection(DeadLetterFilter(tenant="acme")))
     assert view.progress.under_way == 30
     others = {desk.enqueue(f"z{n}", tenant="zoe").seq for n in range(4)}
     first = desk.reserve(4)
@@ -226,7 +226,7 @@ def test_a_delivery_comes_back_only_so_often(desk: Desk) -> None:
         released(desk, of(delivery))
         desk.attempt(REFUSED)
     plans = Plans(desk.ledger)
-    assert plans.look(of(delivery)).left_out == {"generations_spent": 1}
+    assert plans.preview(of(delivery)).left_out == {"generations_spent": 1}
     with pytest.raises(Forbidden, match="only an admin"):
         plans.create(of(delivery, generations=4), reason="once more", actor=ADA)
     assert released(desk, of(delivery, generations=4)).released == 1
@@ -239,9 +239,9 @@ def test_what_was_never_attempted_has_not_come_back_too_often(desk: Desk) -> Non
         desk.redrive(1)
         desk.pass_time(HOUR)
         desk.reap()  # its age ran out, and nobody had attempted it
-    (letter,) = Operations(desk.ledger).dead().items
+    (letter,) = Operations(desk.ledger).dead_letters().items
     assert letter.generation == MAX_GENERATIONS
-    assert Plans(desk.ledger).look(of(delivery)).left_out == {}
+    assert Plans(desk.ledger).preview(of(delivery)).left_out == {}
 
 
 @pytest.mark.promise("replay-at-a-rate")
@@ -277,7 +277,7 @@ def test_it_halts_itself_when_too_much_fails_again(desk: Desk) -> None:
     desk.attempt(OK)
     desk.attempt(REFUSED)
     view = stepped(desk, view)
-    assert (view.state, view.decided_by, view.released) == (State.HALTED, "redrive", 2)
+    assert (view.state, view.decided_by, view.released) == (ReplayState.HALTED, "redrive", 2)
     assert view.decided_why == "1 of 2 failed again, more than 10%"
     assert stepped(desk, view).released == 2
     sound(desk)
@@ -290,13 +290,13 @@ def test_one_that_halted_itself_goes_on_once_the_cause_is_mended(desk: Desk) -> 
     view = released(desk, pacing=replace(FAST, canary=2))
     desk.attempt(REFUSED)
     desk.attempt(REFUSED)
-    assert stepped(desk, view).state is State.HALTED
+    assert stepped(desk, view).state is ReplayState.HALTED
     Releases(desk.ledger).resume(view.id, reason="mended now")
     assert stepped(desk, view).progress.under_way == 2, "a new canary"
     attempt_all(desk)
     assert stepped(desk, view).progress.under_way == 2
     attempt_all(desk)
-    assert stepped(desk, view).state is State.DONE
+    assert stepped(desk, view).state is ReplayState.DONE
 
 
 @pytest.mark.promise("redrive-halt-resume")
@@ -324,7 +324,7 @@ def test_what_somebody_cancels_meanwhile_counts_as_skipped(desk: Desk) -> None:
     Operations(desk.ledger).cancel(one, reason="not wanted")
     attempt_all(desk)
     view = stepped(desk, view)
-    assert (view.state, view.progress) == (State.DONE, (2, 1, 1, 1, 0))
+    assert (view.state, view.progress) == (ReplayState.DONE, (2, 1, 1, 1, 0))
     assert [(reason.state, reason.why) for reason in Releases(desk.ledger).reasons(view.id)] == [
         ("skipped", "cancelled")
     ]
@@ -334,7 +334,7 @@ def test_what_somebody_cancels_meanwhile_counts_as_skipped(desk: Desk) -> None:
 @pytest.mark.full_except("sqlite")
 def test_what_was_looked_at_is_planned_and_nothing_that_has_died_since(desk: Desk) -> None:
     bury(desk, "a", "b")
-    seen = Plans(desk.ledger).look(Selection())
+    seen = Plans(desk.ledger).preview(Selection())
     bury(desk, "c")
     assert Plans(desk.ledger).create(Selection(), reason="mended", pacing=FAST, seen=seen).selected == 2
 
@@ -357,8 +357,8 @@ def test_it_is_halted_resumed_slower_and_ended(desk: Desk) -> None:
     assert stepped(desk, view).released == 2
     releases.end(view.id, reason="enough", actor=ADA)
     view = stepped(desk, view)
-    assert (view.state, view.progress, view.progress.to_go) == (State.ENDED, (30, 1, 0, 1, 0), 29)
-    assert plans.look(Selection()).selected == 29, "what has not gone out is free for another plan"
+    assert (view.state, view.progress, view.progress.to_go) == (ReplayState.ENDED, (30, 1, 0, 1, 0), 29)
+    assert plans.preview(Selection()).selected == 29, "what has not gone out is free for another plan"
     for act in (releases.halt, releases.end, releases.resume):
         with pytest.raises(Conflict, match="is ended"):
             act(view.id, reason="again")
@@ -371,7 +371,7 @@ def test_a_plan_is_good_for_a_time(desk: Desk) -> None:
     plans, releases = Plans(desk.ledger), Releases(desk.ledger)
     late = plans.create(Selection(), reason="mended", pacing=FAST)
     desk.pass_time(3 * HOUR)
-    assert plans.show(late.id).standing(desk.now) is State.EXPIRED
+    assert plans.show(late.id).standing(desk.now) is ReplayState.EXPIRED
     with pytest.raises(Conflict, match="is expired"):
         releases.start(late.id)
     view = released(desk, pacing=Pacing(rate=Rate(1, HOUR), canary=0))
@@ -401,8 +401,8 @@ def test_a_large_plan_needs_a_second_person(desk: Desk) -> None:
     bury(desk, "a", "b", "c")
     plans, releases = Plans(desk.ledger, RecoveryRules(approve_over=None)), Releases(desk.ledger)
     with pytest.raises(Forbidden, match="approval threshold"):
-        plans.approve_over(9, reason="faster", actor=BEN)
-    plans.approve_over(2, reason="two people, whatever is configured", actor=Actor("zoe", Role.ADMIN, "cli"))
+        plans.set_approval_threshold(9, reason="faster", actor=BEN)
+    plans.set_approval_threshold(2, reason="two people, whatever is configured", actor=Actor("zoe", Role.ADMIN, "cli"))
     view = plans.create(Selection(), reason="mended", actor=ADA, pacing=replace(FAST, rate=Rate(10, SECOND)))
     with pytest.raises(Conflict, match="second person"):
         releases.start(view.id, actor=ADA)
@@ -416,7 +416,7 @@ def test_a_large_plan_needs_a_second_person(desk: Desk) -> None:
     with pytest.raises(Conflict, match="digest does not match"):
         plans.approve(view.id, reason="fine", actor=BEN, digest="0000")
     assert plans.approve(view.id, reason="fine", actor=BEN, digest=view.digest[:12]).approver == "ben"
-    assert releases.start(view.id, actor=ADA).state is State.RELEASING
+    assert releases.start(view.id, actor=ADA).state is ReplayState.RELEASING
     audit = desk.ask("SELECT action, after FROM @audit WHERE target = ? ORDER BY audit", view.id)
     digests = {action: json.loads(after).get("digest") for action, after in audit}
     assert digests == {"redrive.plan": view.digest, "redrive.approve": view.digest, "redrive.start": view.digest}
@@ -466,13 +466,13 @@ def test_what_was_halted_is_free_for_a_new_plan_once_its_approval_has_ended(desk
     for one in (view, alone):
         releases.start(one.id)
         releases.halt(one.id, reason="wrong secret")
-    assert plans.look(Selection()).left_out == {"elsewhere": 3}
+    assert plans.preview(Selection()).left_out == {"elsewhere": 3}
     for now in (view.expires_at - 1, view.expires_at):
         may = {seq for seq, one in ((1, view), (2, view), (3, alone)) if plans.show(one.id).may_resume(now)}
         assert halted(desk, now) == [may, may, len(may)], "the statements say what the record says"
     desk.pass_time(view.expires_at - desk.now)
     assert f"{view.id} is halted" not in Insight(desk.ledger).why(dead[0]).text
-    found = plans.look(Selection())
+    found = plans.preview(Selection())
     assert (found.selected, found.left_out) == (2, {"elsewhere": 1}), "who needed no approval may go on at any time"
     again = plans.create(Selection(), reason="mended anew", actor="ada", pacing=FAST)
     plans.approve(again.id, reason="seen that, too", actor="ben")
@@ -492,7 +492,7 @@ def test_a_redrives_items_are_paged_also_where_retention_has_taken_some(desk: De
     whole, following = plans.items(plan.id, limit=7)
     assert ([item.delivery is None for item in whole].count(True), following) == (5, None)
     for limit in (1, 2, 3):
-        found, after = list[Item](), None
+        found, after = list[ReplayItem](), None
         while True:
             page, after = plans.items(plan.id, after=after, limit=limit)
             found += page
@@ -522,7 +522,7 @@ def test_nothing_unattended_brings_back_twice_what_nobody_has_mended(desk: Desk)
     releases.halt(view.id, reason="wait")
     with pytest.raises(Conflict, match=same):
         releases.resume(view.id, reason="perhaps now")
-    assert releases.resume(view.id, reason="a person says so", attended=True).state is State.RELEASING
+    assert releases.resume(view.id, reason="a person says so", attended=True).state is ReplayState.RELEASING
 
 
 @pytest.mark.promise("one-timeline")
@@ -585,10 +585,10 @@ def test_roles_and_tenants_have_their_bounds(desk: Desk) -> None:
     rules = RecoveryRules.parse({"operator": {"deliveries": 1, "rate": "2/s"}, "proof_for": ["permanent"]})
     plans = Plans(desk.ledger, rules)
     slow = Pacing(rate=Rate(2, SECOND))
-    acme = Selection(DeadFilter(tenant="acme"))
+    acme = Selection(DeadLetterFilter(tenant="acme"))
     refused = [
         (acme, slow, ADA, "at most 1 "),
-        (Selection(DeadFilter(tenant="zoe")), Pacing(), ADA, "is 2/s"),
+        (Selection(DeadLetterFilter(tenant="zoe")), Pacing(), ADA, "is 2/s"),
         (Selection(), slow, ADA, "one tenant at a time"),
         (acme, slow, Actor("eve", Role.VIEWER), "a viewer cannot plan"),
         (acme, slow, Actor("zac", Role.ADMIN, tenants=frozenset({"zoe"})), "these tenants: zoe"),
@@ -600,7 +600,7 @@ def test_roles_and_tenants_have_their_bounds(desk: Desk) -> None:
         plans.create(acme, reason="mended", pacing=slow)
     desk.pass_time(SECOND)
     desk.register("w2")
-    found = plans.look(acme)
+    found = plans.preview(acme)
     assert [one.name for one in found.evidence] == ["restarted"]
     assert found.without_change(restart_counts=True) == []
     assert found.without_change(restart_counts=False) == ["job"], "a script has to show more"
@@ -622,7 +622,7 @@ def test_versions_of_the_application_tell_whether_the_code_that_failed_still_run
     plans = Plans(desk.ledger, RecoveryRules(proof_for=frozenset({"permanent"})))
     desk.pass_time(SECOND)
     desk.register("w3", app_version="2026.11")
-    (said,) = plans.look(Selection()).evidence
+    (said,) = plans.preview(Selection()).evidence
     assert said.ok is False
     assert mentions(said.text, "job", "still", "2026.11")
     with pytest.raises(Conflict, match="no evidence that job "):
@@ -662,11 +662,13 @@ def test_a_name_that_nothing_is_known_by_is_refused_with_the_one_that_may_be_mea
         ({"tenant": "amce"}, "no tenant is called 'amce'", "acme"),
     ):
         with pytest.raises(NotFound, match=said) as wrong:
-            plans.look(Selection(DeadFilter(**filters)))
+            plans.preview(Selection(DeadLetterFilter(**filters)))
         assert wrong.value.hint == f"did you mean {meant}?"
-    assert plans.look(Selection(DeadFilter(handler="webhook"))).selected == 0, "it is known, and nothing of it is dead"
+    assert plans.preview(Selection(DeadLetterFilter(handler="webhook"))).selected == 0, (
+        "it is known, and nothing of it is dead"
+    )
     zac = Actor("zac", Role.OPERATOR, tenants=frozenset({"zoe"}))
-    assert plans.look(Selection(DeadFilter(tenant="zoe", handler="jobs")), actor=zac).selected == 0
+    assert plans.preview(Selection(DeadLetterFilter(tenant="zoe", handler="jobs")), actor=zac).selected == 0
 
 
 def test_workers_take_every_release_to_its_end(desk: Desk) -> None:
@@ -725,7 +727,7 @@ def test_a_killed_release_goes_on_with_nothing_lost_or_repeated(desk: Desk) -> N
         for lease in desk.reserve(100):
             assert lease.generation == 1
             desk.end(lease, OK)
-    while (view := stepped(desk, plan)).state is State.RELEASING:
+    while (view := stepped(desk, plan)).state is ReplayState.RELEASING:
         desk.pass_time(SECOND // 10)
         for lease in desk.reserve(100):
             desk.end(lease, OK)

@@ -121,6 +121,6 @@ def test_a_destinations_timeline_says_where_it_is_cut(desk: Desk, monkeypatch: p
     one, two, _ = bury(desk, "a", "b", "c")
     for delivery in (one, two):
         released(desk, of(delivery))
-    of_letters, of_replays = (entry.text for entry in History(desk.ledger).deaths("job") if entry.kind == "cut")
+    of_letters, of_replays = (entry.text for entry in History(desk.ledger).dead_letters("job") if entry.kind == "cut")
     assert mentions(of_letters, "2 dead letters", "redrive dead list --destination job")
     assert mentions(of_replays, "2 replays", "redrive plan list")

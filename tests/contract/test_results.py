@@ -20,12 +20,12 @@ from tests.contract.reads_support import LEDGERS, place
 from redrive import UNIQUE, Context, Policy, Redrive, RetentionRules, Retry, Snooze
 from redrive.api import Api
 from redrive.client import Client
-from redrive.console.server import Server
+from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.breaker import speaks
-from redrive.domain.delivery import Closed, Closing, Lease
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease
 from redrive.domain.outcome import DELIVERED
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.domain.results import EncodedResult, JobProgress, check_progress
 from redrive.errors import Forbidden, InvalidInput, JobCancelled, JobFailed, NotFound, ResultTimeout, ResultUnavailable
 from redrive.ledger.integrity.verify import verify
@@ -59,11 +59,11 @@ def enqueue(app: Redrive, payload: Any = 0, handler: str = "job") -> str:
 
 def claim(app: Redrive) -> tuple[int, Lease]:
     worker = asyncio.run(app.ledger.register_worker(f"worker-{app.ledger.estimate()}", ROUTES))
-    return worker, asyncio.run(app.ledger.claim(worker, ROUTES, Wants(1), 60 * SECOND)).leases[0]
+    return worker, asyncio.run(app.ledger.claim(worker, ROUTES, LaneDemand(1), 60 * SECOND)).leases[0]
 
 
-def succeed(app: Redrive, worker: int, lease: Lease, result: EncodedResult) -> Closed:
-    closing = Closing.of(lease, replace(DELIVERED, result=result), 0, 1)
+def succeed(app: Redrive, worker: int, lease: Lease, result: EncodedResult) -> CompletionStatus:
+    closing = AttemptCompletion.of(lease, replace(DELIVERED, result=result), 0, 1)
     return asyncio.run(app.ledger.close_attempts(worker, [closing]))[0]
 
 
@@ -119,7 +119,10 @@ def test_outcome_and_result_commit_together_and_only_once(
     with pytest.raises(Exception, match=r"(?i)check"):
         succeed(app, *held, EncodedResult())  # violates the table's constraint
     assert app.operations.result(job).state == "leased"
-    assert [succeed(app, *held, EncodedResult(text)) for text in "12"] == [Closed.APPLIED, Closed.ALREADY]
+    assert [succeed(app, *held, EncodedResult(text)) for text in "12"] == [
+        CompletionStatus.APPLIED,
+        CompletionStatus.ALREADY,
+    ]
     assert app.results.wait(job) == 1
 
 
@@ -127,7 +130,7 @@ def test_a_late_success_keeps_its_result(here: Night, app: Redrive) -> None:
     app.handler("job")(print)
     job, held = enqueue(app), claim(app)
     expire(here)
-    assert succeed(app, *held, EncodedResult("1")) is Closed.LATE_ACCEPTED
+    assert succeed(app, *held, EncodedResult("1")) is CompletionStatus.LATE_ACCEPTED
     assert app.results.wait(job) == 1
 
 
@@ -143,7 +146,7 @@ def test_a_superseded_attempt_stores_neither_progress_nor_result(here: Night, ap
     expire(here)
     assert str(report(old, 2)) == "1"
     here.desk.pass_time(HOUR)
-    (new,) = asyncio.run(app.ledger.claim(worker, ROUTES, Wants(1), SECOND, solo=True)).leases
+    (new,) = asyncio.run(app.ledger.claim(worker, ROUTES, LaneDemand(1), SECOND, solo=True)).leases
     assert report(old, 3) is None
     assert str(report(new, 4)) == str(report(old, 5)) == "4"
     succeed(app, worker, old, EncodedResult('"old"'))
@@ -157,7 +160,7 @@ def test_close_in_stores_the_result_in_the_handlers_transaction(app: Redrive) ->
     @app.handler("job", store_result=True)
     def job(ctx: Context, fails: bool) -> None:
         with sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool).begin() as connection:
-            ctx.close_in(connection, result=7)
+            ctx.complete_in(connection, result=7)
             assert not fails
 
     ids = [enqueue(app, fails) for fails in (False, True)]
@@ -193,7 +196,7 @@ def test_result_needs_the_operator_role_and_each_view_is_audited(
     app.handler("job", store_result=True)(lambda ctx, payload: ctx.progress(1, 4, "<i>rows") or value)
     job = enqueue(app)
     app.run(burst=True)
-    server, path = Server(Api(here.app), "127.0.0.1", 0, only=True), f"/deliveries/{job}"
+    server, path = AsgiServer(Api(here.app), "127.0.0.1", 0, only=True), f"/deliveries/{job}"
     request.addfinalizer(server.close)
     for role, tenant, error in ((Role.VIEWER, "acme", Forbidden), (Role.ADMIN, "zoe", NotFound)):
         response = here.browser(f"web-{tenant}", role, [tenant]).post(f"{path}/result", headers=FORM)
@@ -254,7 +257,7 @@ def test_snooze_waits_exactly_uses_no_attempt_and_ends_at_max_age(here: Night, a
         assert view.available_at - app.operations.attempts(job)[-1].ended_at == 2 * HOUR
         here.desk.pass_time(2 * HOUR)
     app.run(burst=True)
-    assert [letter.cause for letter in app.operations.dead().items] == ["age_exhausted"]
+    assert [letter.cause for letter in app.operations.dead_letters().items] == ["age_exhausted"]
     assert speaks(outcome_of(Snooze(1))) is None  # the circuit breaker ignores it
 
 

@@ -23,12 +23,12 @@ from tests.contract.reads_support import BUSY, LEDGERS, OK, REFUSED, SEEN, UNSUR
 from tests.services import python
 
 from redrive import Redrive
-from redrive.domain.delivery import Decided
+from redrive.domain.delivery import AcceptResult
 from redrive.domain.identity import to_text
 from redrive.domain.policy import Policy
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.errors import ConfigError, InvalidInput, NotFound, RedriveError
-from redrive.ledger.base import Accept
+from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.integrity.clock_repair import repair_clock
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.maintenance import purge as purging
@@ -38,7 +38,7 @@ from redrive.ledger.opening import create, open_ledger
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import retention
-from redrive.ledger.tables.retention import Purged, RetentionRules
+from redrive.ledger.tables.retention import PurgeCounts, RetentionRules
 from redrive.operations.operator_api import Operations
 from redrive.runtime import periodic as background
 
@@ -114,10 +114,10 @@ def test_each_disposition_goes_in_its_own_time_after_it_ended(desk: Desk, how: s
     seq, at = ended(desk, "k", how)
     kept = getattr(RULES, how)
     desk.now = at + kept - 1
-    assert purge(desk.ledger, RULES) == Purged()
+    assert purge(desk.ledger, RULES) == PurgeCounts()
     assert there(desk, seq) >= {"delivery", "delivery_state"}
     desk.now = at + kept
-    assert purge(desk.ledger, RULES) == Purged(**{how: 1})
+    assert purge(desk.ledger, RULES) == PurgeCounts(**{how: 1})
     assert there(desk, seq) == set()
     assert tombstones(desk) == [seq]
     clean(desk)
@@ -129,7 +129,7 @@ def test_what_is_kept_for_ever_never_goes(desk: Desk, how: str) -> None:
     seq, _ = ended(desk, "k", how)
     desk.pass_time(3000 * DAY)
     others = {each: DAY for each in ("delivered", "no_op", "dead", "cancelled") if each != how}
-    assert purge(desk.ledger, RetentionRules(**others)) == Purged()
+    assert purge(desk.ledger, RetentionRules(**others)) == PurgeCounts()
     assert there(desk, seq)
 
 
@@ -145,10 +145,10 @@ def test_nothing_goes_while_it_is_live_or_under_an_open_dead_letter(desk: Desk) 
     assert [lease.seq for lease in desk.reserve(routes=[("leased", 1)])] == [leased]
     desk.pass_time(500 * DAY)
     for _ in range(2):
-        assert purge(desk.ledger, ALL) == Purged()
+        assert purge(desk.ledger, ALL) == PurgeCounts()
     assert all(there(desk, seq) for seq in (waiting, leased, held, dead))
     discard(desk, dead)
-    assert purge(desk.ledger, ALL) == Purged(dead=1)
+    assert purge(desk.ledger, ALL) == PurgeCounts(dead=1)
     clean(desk)
 
 
@@ -162,9 +162,9 @@ def test_a_redriven_life_goes_whole_after_its_last_entry(desk: Desk) -> None:
     desk.enqueue("k")
     assert there(desk, seq) == set(TABLES) - {"transition"}
     desk.pass_time(2 * DAY - SECOND)
-    assert purge(desk.ledger, RULES) == Purged()
+    assert purge(desk.ledger, RULES) == PurgeCounts()
     desk.pass_time(SECOND)
-    assert purge(desk.ledger, RULES) == Purged(delivered=1)
+    assert purge(desk.ledger, RULES) == PurgeCounts(delivered=1)
     assert there(desk, seq) == set()
     clean(desk)  # the count of what its receiver had seen is still there
     assert desk.ask("SELECT sum(count) FROM @receiver_duplicate") == [(1,)]
@@ -181,8 +181,8 @@ def test_a_tombstone_keeps_duplicates_out_and_says_that_it_is_one(desk: Desk) ->
     desk.pass_time(DAY)
     assert purge(desk.ledger, ALL).delivered == 1
     again, other = desk.enqueue("k"), desk.enqueue("k", b"[]")
-    assert (again.decided, again.seq, again.delivery_id) == (Decided.DUPLICATE, first.seq, first.delivery_id)
-    assert other.decided is Decided.CONFLICT
+    assert (again.decided, again.seq, again.delivery_id) == (AcceptResult.DUPLICATE, first.seq, first.delivery_id)
+    assert other.decided is AcceptResult.CONFLICT
     assert there(desk, first.seq) == set(), "no repeat is listed of what is gone"
     clean(desk)
     operations, name = Operations(desk.ledger), to_text("dlv", first.delivery_id)
@@ -207,12 +207,12 @@ def test_after_the_identitys_time_the_same_key_is_new_work(desk: Desk) -> None:
     assert purge(desk.ledger, ALL).delivered == 1
     desk.pass_time(30 * DAY - 1)
     assert not purge(desk.ledger, ALL).anything
-    assert desk.enqueue("k").decided is Decided.DUPLICATE
+    assert desk.enqueue("k").decided is AcceptResult.DUPLICATE
     desk.pass_time(1)
     assert purge(desk.ledger, ALL, dry_run=True).identities_forgotten == 1
-    assert purge(desk.ledger, ALL) == Purged(identities_forgotten=1)
+    assert purge(desk.ledger, ALL) == PurgeCounts(identities_forgotten=1)
     new = desk.enqueue("k")
-    assert (new.decided, new.delivery_id) == (Decided.CREATED, first.delivery_id)
+    assert (new.decided, new.delivery_id) == (AcceptResult.CREATED, first.delivery_id)
     assert new.seq > first.seq
     clean(desk)
 
@@ -243,24 +243,24 @@ def test_an_events_payload_goes_with_its_last_delivery(desk: Desk) -> None:
     dead = next(seq for seq in (one, other) if desk.state(seq)["disposition"] == 4)
     desk.publish("newer", [])
     desk.pass_time(DAY)
-    assert purge(desk.ledger, ALL) == Purged(delivered=1, events=1), "the one that went to nobody"
+    assert purge(desk.ledger, ALL) == PurgeCounts(delivered=1, events=1), "the one that went to nobody"
     clean(desk)
     payloads = "SELECT event_key, length(payload), purged_at IS NULL FROM @event ORDER BY event_seq"
     assert [row[:2] for row in desk.ask(payloads)] == [("e1", 7), ("newer", 0)]
     discard(desk, dead)
-    assert purge(desk.ledger, ALL) == Purged(dead=1, events=1)
+    assert purge(desk.ledger, ALL) == PurgeCounts(dead=1, events=1)
     assert [row[:2] for row in desk.ask(payloads)] == [("e1", 0), ("newer", 0)]
     clean(desk)
-    assert published(desk, "e1").decided is Decided.DUPLICATE
-    assert published(desk, "e1", b"[2]").decided is Decided.CONFLICT
-    assert published(desk, "newer", destinations=()).decided is Decided.DUPLICATE
+    assert published(desk, "e1").decided is AcceptResult.DUPLICATE
+    assert published(desk, "e1", b"[2]").decided is AcceptResult.CONFLICT
+    assert published(desk, "newer", destinations=()).decided is AcceptResult.DUPLICATE
     desk.enqueue("a")
     desk.publish("newest", [])
     desk.pass_time(30 * DAY)
     gone = purge(desk.ledger, ALL)
     assert (gone.identities_forgotten, gone.events_forgotten) == (2, 2)
     new = published(desk, "e1")
-    assert (new.decided, len(new.deliveries)) == (Decided.CREATED, 2)
+    assert (new.decided, len(new.deliveries)) == (AcceptResult.CREATED, 2)
     clean(desk)
 
 
@@ -328,8 +328,8 @@ def test_what_a_clock_that_was_ahead_has_dated_keeps_nothing_else(
     assert desk.dialect != "sqlite" or repair_clock(desk.ledger, "ada").repaired
     end("right", 7)
     desk.pass_time(2 * DAY)
-    assert purge(desk.ledger, ALL) == Purged(delivered=7, events=7)
-    assert purge(desk.ledger, ALL) == Purged()
+    assert purge(desk.ledger, ALL) == PurgeCounts(delivered=7, events=7)
+    assert purge(desk.ledger, ALL) == PurgeCounts()
     desk.pass_time(365 * DAY)
     rest = purge(desk.ledger, ALL)
     assert (rest.delivered, rest.events) == (wrong, wrong)
@@ -348,7 +348,7 @@ def test_no_event_is_forgotten_before_the_tombstones_of_its_deliveries(desk: Des
     part = purge(desk.ledger, ALL, limit=1)
     assert (part.identities_forgotten, part.events_forgotten, part.more) == (1, 0, True)
     clean(desk)
-    assert published(desk, "e1").decided is Decided.DUPLICATE
+    assert published(desk, "e1").decided is AcceptResult.DUPLICATE
     rest = purge(desk.ledger, ALL)
     assert (rest.identities_forgotten, rest.events_forgotten) == (1, 1)
     assert len(published(desk, "e1").deliveries) == 2
@@ -364,8 +364,8 @@ def test_it_goes_in_chunks_up_to_its_limit_and_leaves_one_audit_row_for_each_run
         ended(desk, f"k{n}", "delivered")
     desk.pass_time(2 * DAY)
     before = everything(desk)
-    assert purge(desk.ledger, ALL, dry_run=True) == Purged(delivered=11, dry_run=True)
-    assert purge(desk.ledger, ALL, dry_run=True, limit=4) == Purged(delivered=4, more=True, dry_run=True)
+    assert purge(desk.ledger, ALL, dry_run=True) == PurgeCounts(delivered=11, dry_run=True)
+    assert purge(desk.ledger, ALL, dry_run=True, limit=4) == PurgeCounts(delivered=4, more=True, dry_run=True)
     assert everything(desk) == before
     left = []
 
@@ -374,10 +374,10 @@ def test_it_goes_in_chunks_up_to_its_limit_and_leaves_one_audit_row_for_each_run
         return True
 
     part = purge(desk.ledger, ALL, chunk=3, limit=8, actor="ada", between=between)
-    assert part == Purged(delivered=8, more=True)
+    assert part == PurgeCounts(delivered=8, more=True)
     assert left[:3] == [8, 5, 3]
-    assert purge(desk.ledger, ALL, chunk=3, between=lambda took: False) == Purged(delivered=3, more=True)
-    assert purge(desk.ledger, ALL) == Purged()
+    assert purge(desk.ledger, ALL, chunk=3, between=lambda took: False) == PurgeCounts(delivered=3, more=True)
+    assert purge(desk.ledger, ALL) == PurgeCounts()
     rows = desk.ask("SELECT actor, action, target, after FROM @audit ORDER BY audit")
     assert [(row[0], json.loads(row[3])["delivered"]) for row in rows] == [("ada", 8), ("redrive", 3)]
     assert {row[1:3] for row in rows} == {("retention.purged", "ledger")}
@@ -453,22 +453,22 @@ def test_a_run_looks_only_where_something_is_due(desk: Desk, monkeypatch: pytest
         ended(desk, f"d{n}", "delivered")
     desk.pass_time(2 * DAY)
     looks: list[tuple[int, int]] = []
-    look = purging._Run._scan
+    look = purging._PurgeRun._scan
 
-    def noting(run: purging._Run, after: int, last: int, limit: int) -> Any:
+    def noting(run: purging._PurgeRun, after: int, last: int, limit: int) -> Any:
         looks.append((after, last))
         return look(run, after, last, limit)
 
-    monkeypatch.setattr(purging._Run, "_scan", noting)
+    monkeypatch.setattr(purging._PurgeRun, "_scan", noting)
     assert purge(desk.ledger, RULES).delivered == 19
     assert len(looks) == 6
     looks.clear()
-    assert purge(desk.ledger, RULES) == Purged()
+    assert purge(desk.ledger, RULES) == PurgeCounts()
     assert len(looks) == 1, "only what is new"
     assert looks[0][0] > survivor
     desk.pass_time(3 * DAY)
     looks.clear()
-    assert purge(desk.ledger, RULES) == Purged(cancelled=1)
+    assert purge(desk.ledger, RULES) == PurgeCounts(cancelled=1)
     ((first, last), _) = looks
     assert first < survivor <= last
     assert desk.ask("SELECT count(*) FROM @retention_span WHERE delivered_at IS NOT NULL OR unfinished = 1") == [(0,)]
@@ -516,7 +516,7 @@ page.purge(ledger, rules, chunk=4, between=lambda took: True if {where == "withi
     for statement in ("DELETE FROM @attempt", "DELETE FROM @delivery"):
         with pytest.raises(Exception, match=r"append-only|insert-only"):
             desk.change(statement)
-    assert purge(desk.ledger, ALL) == Purged(delivered=5)
+    assert purge(desk.ledger, ALL) == PurgeCounts(delivered=5)
     clean(desk)
 
 
@@ -528,7 +528,7 @@ def test_two_runs_at_once_take_each_a_part_and_nothing_twice(desk: Desk) -> None
     desk.end_all([desk.closing(lease, OK) for lease in desk.reserve(100)])
     desk.pass_time(2 * DAY)
     other = open_ledger(desk.url, "test", desk.clock)
-    results: list[Purged | BaseException] = []
+    results: list[PurgeCounts | BaseException] = []
     start = threading.Barrier(2, timeout=30)
 
     def run(ledger: Any) -> None:
@@ -550,7 +550,7 @@ def test_two_runs_at_once_take_each_a_part_and_nothing_twice(desk: Desk) -> None
         thread.join(60)
     other.close()
     purge(desk.ledger, ALL)
-    assert all(isinstance(result, Purged) for result in results), results
+    assert all(isinstance(result, PurgeCounts) for result in results), results
     assert Operations(desk.ledger).retention().purged == 80
     assert desk.ask("SELECT count(*) FROM @event WHERE purged_at IS NULL") == [(0,)]
     clean(desk)
@@ -580,9 +580,9 @@ def test_beside_workers_and_producers_no_work_is_lost_and_the_ledger_agrees_with
         rng = random.Random(seed)
         for _ in range(120):
             keys = rng.sample("abcdefgh", rng.randrange(1, 4))
-            order = Accept("library", "tests", [desk.item(key) for key in keys])
+            order = EnqueueRequest("library", "tests", [desk.item(key) for key in keys])
             for result in desk.ledger.take(order, {}):
-                if result.decided is Decided.CREATED:
+                if result.decided is AcceptResult.CREATED:
                     created.append(result.delivery_id)
 
     def execute() -> None:
@@ -629,15 +629,15 @@ def test_a_row_that_somebody_is_at_is_passed_over_and_taken_next_time(
         schema = desk.ledger.url.schema
         with psycopg.connect(desk.ledger.url.conninfo) as conn:
             conn.execute(f"SELECT 1 FROM {schema}.delivery_state WHERE seq = {seqs[1]} FOR UPDATE")
-            assert purge(desk.ledger, ALL) == Purged(delivered=2)
+            assert purge(desk.ledger, ALL) == PurgeCounts(delivered=2)
             conn.rollback()
             # A producer that has noted a duplicate and is not done keeps the delivery, too.
             conn.execute("BEGIN")
-            assert desk.ledger.take_in(conn, Accept("connection", "tests", [desk.item("k1", handler="k1")]))
-            assert purge(desk.ledger, ALL) == Purged()
+            assert desk.ledger.take_in(conn, EnqueueRequest("connection", "tests", [desk.item("k1", handler="k1")]))
+            assert purge(desk.ledger, ALL) == PurgeCounts()
             conn.commit()
         clean(desk)
-        assert purge(desk.ledger, ALL) == Purged(delivered=1)
+        assert purge(desk.ledger, ALL) == PurgeCounts(delivered=1)
         clean(desk)
 
 
@@ -652,7 +652,7 @@ def test_of_two_runs_at_an_events_last_deliveries_the_second_takes_its_payload(
         one, other = desk.publish("e1", ["dst_1", "dst_2"])
         desk.kill([OK, OK])
         desk.pass_time(2 * DAY)
-        results: list[Purged] = []
+        results: list[PurgeCounts] = []
         desk.change(
             "UPDATE @retention SET event_after = 99"
         )  # they were not without deliveries when they were looked at
@@ -675,7 +675,7 @@ def test_of_two_runs_at_an_events_last_deliveries_the_second_takes_its_payload(
             finally:
                 conn.commit()
                 second.join(30)
-        assert results == [Purged(delivered=1, events=1)]
+        assert results == [PurgeCounts(delivered=1, events=1)]
         assert tombstones(desk) == [one, other]
         clean(desk)
 
@@ -913,9 +913,9 @@ def test_a_stopping_worker_ends_its_run_between_two_transactions(desk: Desk, mon
     desk.pass_time(2 * DAY)
     monkeypatch.setattr(background, "RETENTION_S", 0.02)
     began, go_on = threading.Event(), threading.Event()
-    done: list[Purged] = []
+    done: list[PurgeCounts] = []
 
-    def slow(ledger: Any, rules: RetentionRules, **more: Any) -> Purged:
+    def slow(ledger: Any, rules: RetentionRules, **more: Any) -> PurgeCounts:
         def between(took: float) -> bool:
             began.set()
             assert go_on.wait(30)
@@ -1000,8 +1000,8 @@ def test_publishing_to_what_is_gone_takes_no_worker(desk: Desk) -> None:
     desk.publish("e1", ["dst_1"])
     desk.kill([OK])
     desk.pass_time(DAY)
-    assert purge(desk.ledger, ALL) == Purged(delivered=1, events=1)
+    assert purge(desk.ledger, ALL) == PurgeCounts(delivered=1, events=1)
     again = published(desk, "e1", destinations=("dst_1",))
-    assert (again.decided, again.deliveries) == (Decided.DUPLICATE, ())
+    assert (again.decided, again.deliveries) == (AcceptResult.DUPLICATE, ())
     assert desk.reserve() == []
     assert not asyncio.run(desk.ledger.outstanding([("webhook", 1)]))

@@ -10,9 +10,9 @@ import pytest
 from tests.contract.fair_support import LASTING, LEASE, Line
 from tests.contract.reads_support import BUSY, LEDGERS, OK, OWN_FAULT, ROUTES, SHUTDOWN, opened, place
 
-from redrive.domain.delivery import Disposition, Lease, Stage
+from redrive.domain.delivery import Disposition, Lease, QueueStage
 from redrive.domain.outcome import THROTTLED, Outcome
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.domain.units import HOUR
 
 
@@ -23,7 +23,7 @@ def line(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Line]:
 
 
 def claim(line: Line, want: int = 10, *, solo: bool = False) -> list[Lease]:
-    return line.claim(Wants(want), routes=ROUTES, solo=solo).leases
+    return line.claim(LaneDemand(want), routes=ROUTES, solo=solo).leases
 
 
 def lose(line: Line) -> None:
@@ -47,14 +47,14 @@ def test_only_what_was_leased_when_its_worker_was_lost_is_attempted_alone(line: 
     assert [lease.seq for lease in claim(line)] == lost
     beside = line.add(2)
     lose(line)
-    assert line.column("stage", lost) == [Stage.SOLO] * 3
-    claimed = line.claim(Wants(10), routes=ROUTES)
+    assert line.column("stage", lost) == [QueueStage.SOLO] * 3
+    claimed = line.claim(LaneDemand(10), routes=ROUTES)
     assert [lease.seq for lease in claimed.leases] == beside, "no ordinary claim takes a suspect"
     assert claimed.solo
     alone = [lease.seq for _ in range(3) for lease in claim(line, 1, solo=True)]
     assert alone == lost
     assert claim(line, solo=True) == [], "what was not lost is not attempted alone"
-    assert not line.claim(Wants(10), routes=ROUTES).solo
+    assert not line.claim(LaneDemand(10), routes=ROUTES).solo
 
 
 @pytest.mark.promise("suspects-are-what-was-leased")
@@ -64,7 +64,7 @@ def test_a_suspect_is_not_attempted_before_its_time(line: Line) -> None:
     line.desk.pass_time(LEASE)
     line.desk.reap()
     assert claim(line, solo=True) == []
-    assert not line.claim(Wants(10), routes=ROUTES).solo, "no child is to be started before it is due"
+    assert not line.claim(LaneDemand(10), routes=ROUTES).solo, "no child is to be started before it is due"
 
 
 @pytest.mark.promise("suspects-are-what-was-leased")
@@ -72,10 +72,10 @@ def test_a_webhook_is_suspected_from_its_second_loss_on(line: Line) -> None:
     (seq,) = line.desk.publish("e1", ["d1"], policy=LASTING)
     assert len(claim(line)) == 1
     lose(line)
-    assert line.column("stage", [seq]) == [Stage.ASLEEP]
+    assert line.column("stage", [seq]) == [QueueStage.ASLEEP]
     assert len(claim(line)) == 1, "it runs none of the user's code: among the others again"
     lose(line)
-    assert line.column("stage", [seq]) == [Stage.SOLO]
+    assert line.column("stage", [seq]) == [QueueStage.SOLO]
     assert claim(line) == []
     (lease,) = claim(line, solo=True)
     assert lease.attempt == 3
@@ -91,7 +91,7 @@ def test_losses_of_an_earlier_generation_do_not_count(line: Line) -> None:
     assert len(claim(line, solo=False)) == 1
     line.desk.pass_time(LEASE)
     line.desk.reap()
-    assert line.column("stage", [seq]) == [Stage.ASLEEP]
+    assert line.column("stage", [seq]) == [QueueStage.ASLEEP]
 
 
 @pytest.mark.promise("suspects-are-what-was-leased")
@@ -104,7 +104,7 @@ def test_a_loss_after_which_nothing_is_left_is_a_dead_letter(line: Line) -> None
     lose(line)
     assert line.column("disposition", [seq]) == [Disposition.DEAD]
     assert line.desk.ask("SELECT cause, attempts FROM @dead_letter") == [("worker_lost", 2)]
-    claimed = line.claim(Wants(10), routes=ROUTES)
+    claimed = line.claim(LaneDemand(10), routes=ROUTES)
     assert (claimed.leases, claimed.solo, claim(line, solo=True)) == ([], False, [])
 
 

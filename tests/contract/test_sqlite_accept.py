@@ -9,7 +9,7 @@ import pytest
 from tests.contract.harness import HostClock, ManualTime, delivery_of, event, work
 from tests.contract.sqlite_subject import SqliteSubject, open_sqlite
 
-from redrive.domain.delivery import Decided, Enqueued, NewDelivery, NewEvent, Published
+from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, NewDelivery, PublishResult
 from redrive.ledger.sqlite import enqueue
 
 
@@ -20,12 +20,12 @@ def subject(tmp_path: Path) -> Iterator[SqliteSubject]:
     made.close()
 
 
-def publish(subject: SqliteSubject, *sources: tuple[NewEvent, Sequence[str]]) -> list[Published]:
+def publish(subject: SqliteSubject, *sources: tuple[EventToInsert, Sequence[str]]) -> list[PublishResult]:
     batch = [(source, [delivery_of(source, name) for name in names]) for source, names in sources]
     return subject.transact_sync(lambda tx, now: enqueue.accept_events(tx, now, batch, path="library", producer="p"))
 
 
-def accept_all(subject: SqliteSubject, *items: NewDelivery) -> list[Enqueued]:
+def accept_all(subject: SqliteSubject, *items: NewDelivery) -> list[EnqueueResult]:
     return subject.transact_sync(lambda tx, now: enqueue.accept_all(tx, now, items, path="library", producer="p"))
 
 
@@ -62,16 +62,16 @@ def test_a_batch_of_events_answers_each_in_order(subject: SqliteSubject) -> None
 def test_all_or_nothing_accepts_nothing_beside_a_conflict_and_records_it(subject: SqliteSubject) -> None:
     accept_all(subject, work("old"))
     made = accept_all(subject, work("new"), work("old", payload=b"other"), work("old"))
-    assert [one.decided for one in made] == [Decided.CREATED, Decided.CONFLICT, Decided.DUPLICATE]
+    assert [one.decided for one in made] == [AcceptResult.CREATED, AcceptResult.CONFLICT, AcceptResult.DUPLICATE]
     assert subject.read_sync(lambda tx: tx.rows("SELECT key FROM delivery")) == [("old",)]
     assert subject.read_sync(lambda tx: tx.rows("SELECT seq, duplicates, conflicts FROM repeat_count")) == [(1, 0, 1)]
     (again,) = accept_all(subject, work("new"))
-    assert again.decided is Decided.CREATED
+    assert again.decided is AcceptResult.CREATED
 
 
 def test_all_or_nothing_with_a_conflict_inside_itself_leaves_nothing(subject: SqliteSubject) -> None:
     made = accept_all(subject, work("a"), work("a", payload=b"other"))
-    assert [one.decided for one in made] == [Decided.CREATED, Decided.CONFLICT]
+    assert [one.decided for one in made] == [AcceptResult.CREATED, AcceptResult.CONFLICT]
     assert subject.read_sync(lambda tx: tx.rows("SELECT seq FROM identity")) == []
     assert subject.read_sync(lambda tx: tx.rows("SELECT seq FROM repeat_count")) == []
 

@@ -10,7 +10,7 @@ from tests.contract.bench import Bench
 from tests.contract.conftest import LEDGERS
 from tests.contract.harness import DELIVERED, RETRYABLE, START, Factory
 
-from redrive.domain.delivery import Closed, Disposition
+from redrive.domain.delivery import CompletionStatus, Disposition
 from redrive.domain.units import HOUR, SECOND
 from redrive.ledger.sqlite.clock import ALARM_US, LedgerClock
 
@@ -45,8 +45,8 @@ def test_a_jump_ahead_ends_leases_but_doubles_no_effect(bench: Bench) -> None:
     ahead = bench.host(skew=HOUR)
     assert ahead.reap().expired_leases == 1
     assert ahead.reserve() == [], "its retry is not early by ledger time either"
-    assert bench.close(lease, RETRYABLE) is Closed.EVIDENCE
-    assert bench.close(lease, DELIVERED) is Closed.LATE_ACCEPTED
+    assert bench.close(lease, RETRYABLE) is CompletionStatus.EVIDENCE
+    assert bench.close(lease, DELIVERED) is CompletionStatus.LATE_ACCEPTED
     assert bench.standing(made.seq) is Disposition.DELIVERED
 
 

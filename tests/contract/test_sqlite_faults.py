@@ -29,15 +29,15 @@ from tests.contract.harness import work as job
 from tests.contract.sqlite_subject import SqliteSubject, accept, close, closing_of, everything, open_sqlite, reserve
 
 from redrive.domain import identity
-from redrive.domain.delivery import Closed, Enqueued, NewDelivery
-from redrive.domain.ports import Wants
+from redrive.domain.delivery import CompletionStatus, EnqueueResult, NewDelivery
+from redrive.domain.ports import LaneDemand
 from redrive.domain.units import DAY, SECOND
 from redrive.errors import LedgerFull
 from redrive.ledger.lifecycle import reap as reaps
 from redrive.ledger.sqlite import close as closes
 from redrive.ledger.sqlite import enqueue
 from redrive.ledger.sqlite import reserve as reserves
-from redrive.ledger.sqlite.fair import Turns
+from redrive.ledger.sqlite.fair import SqliteRotation
 from redrive.ledger.sqlite.tx import Params, RawTx, Row
 
 ROUTE = identity.route_of(*JOB)
@@ -101,7 +101,7 @@ def enqueuing(subject: SqliteSubject, time: ManualTime) -> Doing:
 def reserving(subject: SqliteSubject, time: ManualTime) -> Doing:
     accept(subject, "a", "b", priority=0)
     accept(subject, "c", priority=3)
-    return lambda tx, now: reserves.reserve(tx, now, 1, [ROUTE], Wants(10), LEASE, Turns(), solo=False)
+    return lambda tx, now: reserves.reserve(tx, now, 1, [ROUTE], LaneDemand(10), LEASE, SqliteRotation(), solo=False)
 
 
 def ending(subject: SqliteSubject, time: ManualTime) -> Doing:
@@ -226,7 +226,7 @@ def test_a_close_on_a_full_disk_can_be_said_again(subject: SqliteSubject) -> Non
         close(subject, ends)
     assert everything(subject) == before
     make_room(subject)
-    assert close(subject, ends) == [Closed.APPLIED] * 300
+    assert close(subject, ends) == [CompletionStatus.APPLIED] * 300
 
 
 @pytest.mark.promise("ledger-full")
@@ -238,7 +238,7 @@ def test_a_full_disk_within_a_group_is_clear_to_each_of_it(subject: SqliteSubjec
     payloads = {key: b"x" * (200_000 if key == "big" else 1) for key in keys}
     queued = threading.Event()
 
-    def accepting(item: NewDelivery) -> Future[list[Enqueued]]:
+    def accepting(item: NewDelivery) -> Future[list[EnqueueResult]]:
         return subject.writer.submit(lambda tx, now: enqueue.accept(tx, now, [item], path="", producer=""), "enqueue")
 
     subject.writer.submit(lambda tx, now: queued.wait(10), "wait")

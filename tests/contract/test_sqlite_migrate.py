@@ -13,7 +13,7 @@ from redrive import __version__
 from redrive.errors import Conflict, EnvironmentMismatch, LedgerCorrupt, LedgerVersion
 from redrive.ledger import migrate as rules
 from redrive.ledger import opening
-from redrive.ledger.migrate import Migration
+from redrive.ledger.migrate import SchemaMigration
 from redrive.ledger.sqlite import migrate
 from redrive.ledger.sqlite.clock import wall_us
 from redrive.ledger.sqlite.connect import connect
@@ -21,14 +21,14 @@ from redrive.ledger.sqlite.ledger import SqliteLedger, create
 from redrive.ledger.sqlite.tx import RawTx
 
 FIRST = migrate.migrations()[0]
-ADDING = Migration(2, "adding", "-- A step that only adds.\nCREATE TABLE added (a INTEGER) STRICT;\n")
-BREAKING = Migration(2, "breaking", "-- breaking\nCREATE TABLE broken (a INTEGER) STRICT;\n")
-CONTRACT = Migration(3, "contract", "-- breaking\nDROP TABLE added;\n")
-LATER = Migration(4, "later", "CREATE TABLE later (a INTEGER) STRICT;\n")
-FAILING = Migration(2, "failing", "CREATE TABLE half (a INTEGER);\nCREATE TABLE half (a INTEGER);\n")
+ADDING = SchemaMigration(2, "adding", "-- A step that only adds.\nCREATE TABLE added (a INTEGER) STRICT;\n")
+BREAKING = SchemaMigration(2, "breaking", "-- breaking\nCREATE TABLE broken (a INTEGER) STRICT;\n")
+CONTRACT = SchemaMigration(3, "contract", "-- breaking\nDROP TABLE added;\n")
+LATER = SchemaMigration(4, "later", "CREATE TABLE later (a INTEGER) STRICT;\n")
+FAILING = SchemaMigration(2, "failing", "CREATE TABLE half (a INTEGER);\nCREATE TABLE half (a INTEGER);\n")
 
 
-def known(monkeypatch: pytest.MonkeyPatch, *steps: Migration) -> None:
+def known(monkeypatch: pytest.MonkeyPatch, *steps: SchemaMigration) -> None:
     """This release knows these steps."""
     monkeypatch.setattr(rules, "load", lambda package: steps)
 
@@ -117,7 +117,7 @@ def test_a_ledger_with_a_newer_step_that_only_adds_still_works(tmp_path: Path, m
 @pytest.mark.promise("migrations")
 def test_a_step_edited_after_it_was_applied_is_noticed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     create(url(tmp_path), ENVIRONMENT)
-    known(monkeypatch, Migration(FIRST.version, FIRST.name, FIRST.text + "\n-- one more word\n"), ADDING)
+    known(monkeypatch, SchemaMigration(FIRST.version, FIRST.name, FIRST.text + "\n-- one more word\n"), ADDING)
     before = dump(tmp_path)
     with pytest.raises(LedgerCorrupt, match=r"migration 1 .* checksum"):
         create(url(tmp_path), ENVIRONMENT)
@@ -252,7 +252,7 @@ def test_a_running_release_notices_a_breaking_step_and_no_other(
 
 @pytest.mark.parametrize("start", [(), (FIRST,), (FIRST, ADDING)], ids=["new", "first", "both"])
 def test_the_printed_sql_does_what_the_command_does(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, start: tuple[Migration, ...]
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, start: tuple[SchemaMigration, ...]
 ) -> None:
     for name in ("one", "two"):
         (tmp_path / name).mkdir()
@@ -339,4 +339,4 @@ def test_a_step_that_ends_in_the_middle_of_a_statement_is_refused() -> None:
 def test_only_a_line_of_its_own_makes_a_step_breaking() -> None:
     assert BREAKING.breaking
     assert not ADDING.breaking
-    assert not Migration(3, "x", "-- this is not breaking anything\nSELECT '-- breaking';\n").breaking
+    assert not SchemaMigration(3, "x", "-- this is not breaking anything\nSELECT '-- breaking';\n").breaking

@@ -12,11 +12,11 @@ from tests.contract.sqlite_child import start, together
 from tests.contract.sqlite_subject import ENVIRONMENT, open_sqlite, url
 
 from redrive.domain.delivery import Disposition
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.errors import LedgerBusy
 from redrive.ledger.sqlite import enqueue
 from redrive.ledger.sqlite.connect import connect, translated
-from redrive.ledger.sqlite.fair import Turns
+from redrive.ledger.sqlite.fair import SqliteRotation
 from redrive.ledger.sqlite.ledger import create
 from redrive.ledger.sqlite.migrate import migrations
 from redrive.ledger.sqlite.tx import RawTx
@@ -144,7 +144,14 @@ def test_nothing_between_ready_and_leased_is_ever_visible(tmp_path: Path) -> Non
 
     def operation(tx: RawTx, now: int) -> list[tuple[int, ...]]:
         before = seen()
-        assert len(hot.reserve(tx, now, 1, [identity.route_of(*JOB)], Wants(1), LEASE, Turns(), solo=False).leases) == 1
+        assert (
+            len(
+                hot.reserve(
+                    tx, now, 1, [identity.route_of(*JOB)], LaneDemand(1), LEASE, SqliteRotation(), solo=False
+                ).leases
+            )
+            == 1
+        )
         return [before, seen()]
 
     assert subject.transact_sync(operation) == [(0, 0, 0), (0, 0, 0)]

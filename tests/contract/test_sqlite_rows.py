@@ -26,7 +26,7 @@ from tests.contract.harness import (
 from tests.contract.sqlite_subject import SqliteSubject, accept, close, everything, open_sqlite, reserve
 
 from redrive.domain import identity
-from redrive.domain.delivery import NewDelivery, NewEvent
+from redrive.domain.delivery import EventToInsert, NewDelivery
 from redrive.domain.units import DAY
 from redrive.errors import LedgerError
 from redrive.ledger.sqlite import enqueue
@@ -139,7 +139,7 @@ def test_the_check_holds_without_the_triggers(subject: SqliteSubject, tmp_path: 
 def test_an_entry_cannot_be_replaced(subject: SqliteSubject, table: str) -> None:
     """INSERT OR REPLACE deletes what is in its way, and is refused as a delete is."""
     accept(subject, "a", "b")
-    events: list[tuple[NewEvent, list[NewDelivery]]] = [(event(), [])]
+    events: list[tuple[EventToInsert, list[NewDelivery]]] = [(event(), [])]
     subject.transact_sync(lambda tx, now: enqueue.accept_events(tx, now, events, path="", producer=""))
     leases = reserve(subject)
     close(subject, [(leases[0], PERMANENT), (leases[1], OWN_FAULT)])

@@ -17,7 +17,7 @@ from tests.contract.harness import JOB, LEASE, Fault, HostClock, ManualTime, wor
 from tests.contract.sqlite_subject import SqliteSubject, open_sqlite
 from tests.services.threads import no_new_threads
 
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.errors import LedgerError
 from redrive.ledger.sqlite import enqueue, writer
 from redrive.ledger.sqlite.connect import connect
@@ -226,7 +226,7 @@ def test_a_reservation_charges_leases_and_fences_in_one_statement(subject: Sqlit
     worker = asyncio.run(subject.register_worker("w", [JOB]))
     traced: list[str] = []
     subject.transact_sync(lambda tx, now: tx.conn.set_trace_callback(traced.append))
-    leases = asyncio.run(subject.claim(worker, [JOB], Wants(5), LEASE)).leases
+    leases = asyncio.run(subject.claim(worker, [JOB], LaneDemand(5), LEASE)).leases
     assert len(leases) == 5
     # A statement is traced once more for each trigger that it fires.
     (change,) = {text for text in traced if text.startswith("UPDATE delivery_state")}

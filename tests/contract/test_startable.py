@@ -11,7 +11,7 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.units import DAY
 from redrive.insight.metrics import exposition
 from redrive.insight.overview import Overview
-from redrive.ledger.base import Accept
+from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.records import Count
 from redrive.ledger.stats import fleet, startable
 from redrive.ledger.tx import Tx
@@ -32,7 +32,7 @@ def desk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Desk]:
 
 def enqueue(desk: Desk, count: int, destinations: int = 1) -> None:
     items = [desk.item(str(n), destination=f"d{n % destinations}") for n in range(count)]
-    desk.ledger.take(Accept("library", "tests", items), {})
+    desk.ledger.take(EnqueueRequest("library", "tests", items), {})
 
 
 def due(desk: Desk) -> tuple[Count, Count]:

@@ -15,7 +15,7 @@ from redrive import Permanent, Policy, Retry
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
-from redrive.ledger.queries.filters import DeadFilter
+from redrive.ledger.queries.filters import DeadLetterFilter
 from redrive.ledger.stats import attempt_history
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.recovery.preview import Selection
@@ -166,7 +166,7 @@ def test_a_successful_replay_is_not_a_recovery_but_shows_that_the_budget_was_too
     send(here, *[BUSY] * 8)
     send(here, OK)
     before = tuned(here)
-    here.app.releases.start(here.app.plans.create(Selection(DeadFilter(tenant="acme")), reason="fixed").id)
+    here.app.releases.start(here.app.plans.create(Selection(DeadLetterFilter(tenant="acme")), reason="fixed").id)
     here.release()
     after = tuned(here)
     assert (before["verdict"], after["verdict"]) == ("recommended", "cut_off")

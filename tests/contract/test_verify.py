@@ -39,7 +39,7 @@ from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.errors import Conflict, InvalidInput, LedgerCorrupt
 from redrive.ledger.integrity import verify as page
-from redrive.ledger.integrity.verify import Report, repair_clock, verify
+from redrive.ledger.integrity.verify import IntegrityReport, repair_clock, verify
 from redrive.ledger.limits import gates
 from redrive.ledger.maintenance.election import take_turn
 from redrive.ledger.opening import open_ledger
@@ -49,7 +49,7 @@ from redrive.operations.limits import Limits
 from redrive.recovery.plans import Pacing
 
 
-def rules(report: Report) -> set[str]:
+def rules(report: IntegrityReport) -> set[str]:
     return {problem.rule for problem in report.problems}
 
 
@@ -114,7 +114,7 @@ def test_verify_raises_no_false_alarm_while_workers_work(desk: Desk) -> None:
 
 
 def test_an_empty_ledger_is_clean(desk: Desk) -> None:
-    assert verify(desk.ledger, quick_check=True) == Report(0, (), 0)
+    assert verify(desk.ledger, quick_check=True) == IntegrityReport(0, (), 0)
 
 
 # --- planted faults ----------------------------------------------------------------------------------
@@ -362,7 +362,9 @@ def corrupt(told: Told, folder: Path, fault: str) -> Path | str:
     return where
 
 
-def examine(told: Told, where: Path | str, check: Callable[[Any], Report] = verify, now: int | None = None) -> Report:
+def examine(
+    told: Told, where: Path | str, check: Callable[[Any], IntegrityReport] = verify, now: int | None = None
+) -> IntegrityReport:
     url = f"sqlite:///{where}" if isinstance(where, Path) else where
     # A file keeps ledger time by itself; a server is told.
     clock = None if isinstance(where, Path) else lambda: told.now if now is None else now

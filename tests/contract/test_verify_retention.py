@@ -9,8 +9,8 @@ import pytest
 from tests.contract.reads_support import LEDGERS, OK, REFUSED, SEEN, Desk, opened, place
 
 from redrive.domain.units import DAY
-from redrive.ledger.integrity.verify import Report, verify
-from redrive.ledger.tables.history import Facts
+from redrive.ledger.integrity.verify import IntegrityReport, verify
+from redrive.ledger.tables.history import DeliveryRecord
 from redrive.ledger.tx import Tx
 
 TABLES = ("delivery", "delivery_state", "attempt", "generation", "transition", "repeat", "repeat_count")
@@ -50,7 +50,7 @@ def empty(desk: Desk) -> None:
     purging(desk, ("UPDATE @event SET payload = ?, purged_at = ?", b"", desk.now))
 
 
-def found(report: Report) -> list[tuple[str, str]]:
+def found(report: IntegrityReport) -> list[tuple[str, str]]:
     return [(problem.rule, problem.message) for problem in report.problems]
 
 
@@ -138,7 +138,7 @@ def test_fewer_deliveries_than_the_fan_out_need_a_tombstone_and_more_are_never_r
     purge(desk, other)
     assert found(verify(desk.ledger)) == []
     desk.publish("e2", ["dst_3"])
-    columns = ", ".join(Facts._fields[1:7] + Facts._fields[8:16]) + ", key"
+    columns = ", ".join(DeliveryRecord._fields[1:7] + DeliveryRecord._fields[8:16]) + ", key"
     hashed = ("payload_hash",) if desk.dialect != "sqlite" else ()
     columns = ", ".join((columns, *hashed))
     purging(desk, (f"INSERT INTO @delivery (seq, {columns}) SELECT 77, {columns} FROM @delivery",))

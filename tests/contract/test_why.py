@@ -23,7 +23,7 @@ from tests.contract.reads_support import (
 )
 from tests.wording import mentions
 
-from redrive.domain.delivery import Hold
+from redrive.domain.delivery import HoldReason
 from redrive.domain.gates import FOREVER, Gate, GateKind, Limit, Rate
 from redrive.domain.identity import to_text
 from redrive.domain.policy import Jitter
@@ -31,12 +31,12 @@ from redrive.domain.units import HOUR, SECOND
 from redrive.errors import InvalidInput, NotFound
 from redrive.insight import capacity
 from redrive.insight.reasons import relative
-from redrive.insight.why import Because, Insight
+from redrive.insight.why import Insight, StatusExplanation
 from redrive.ledger.limits import gates
 from redrive.ledger.records import NONE, Count
 from redrive.ledger.stats import fleet, status
-from redrive.ledger.stats.fairness import Figures
-from redrive.ledger.stats.load import Load, Meter
+from redrive.ledger.stats.fairness import FleetStatistics
+from redrive.ledger.stats.load import Load, LoadMeter
 from redrive.ledger.tables import destinations as registry
 
 MINUTE = 60 * SECOND
@@ -50,15 +50,15 @@ def desk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Desk]:
         yield made
 
 
-def why(desk: Desk, target: str | None = None, *, beat: bool = True, **which: Any) -> Because:
+def why(desk: Desk, target: str | None = None, *, beat: bool = True, **which: Any) -> StatusExplanation:
     """Asked right after the workers' heartbeat."""
     if beat:
         desk.change("UPDATE @worker SET seen_at = ?", desk.now)
     return Insight(desk.ledger).why(target, **which)
 
 
-def figures(desk: Desk, window_us: int = 5 * MINUTE) -> Figures:
-    return Insight(desk.ledger).figures(window_us)
+def figures(desk: Desk, window_us: int = 5 * MINUTE) -> FleetStatistics:
+    return Insight(desk.ledger).statistics(window_us)
 
 
 def limit(desk: Desk, gate: Gate, **said: Any) -> None:
@@ -89,7 +89,7 @@ def one(desk: Desk, key: str = "k1", **more: Any) -> str:
     return to_text("dlv", desk.enqueue(key, **more).delivery_id)
 
 
-def codes(because: Because) -> list[str]:
+def codes(because: StatusExplanation) -> list[str]:
     return [because.code, *(reason.code for reason in because.also)]
 
 
@@ -222,7 +222,7 @@ def test_taken_places_say_how_many_and_since_when(desk: Desk) -> None:
 def test_what_is_held_says_by_whom_and_why(desk: Desk) -> None:
     delivery = one(desk, destination="d1", handler="webhook")
     assert desk.hold("d1", True) == 1
-    desk.change("UPDATE @delivery_state SET hold = ?", int(Hold.OPERATOR))
+    desk.change("UPDATE @delivery_state SET hold = ?", int(HoldReason.OPERATOR))
     found = why(desk, delivery)
     assert found.code == "held"
     assert all(fact in found.text for fact in ("by ada", "2027-01-15 08:00:00.0Z", "(maintenance)"))
@@ -240,7 +240,7 @@ def register(desk: Desk, name: str, number: str, tenant: str = "acme", **more: A
 
 def test_a_disabled_destination_is_named_with_its_reason(desk: Desk) -> None:
     register(desk, "orders", "dst_1", why="410 Gone")
-    delivery = one(desk, destination="dst_1", handler="webhook", hold=Hold.DESTINATION_DISABLED)
+    delivery = one(desk, destination="dst_1", handler="webhook", hold=HoldReason.DESTINATION_DISABLED)
     found = why(desk, delivery)
     assert found.code == "disabled"
     assert mentions(found.text, "orders", "08:00:00.0Z (now)", "410 Gone", "redrive destination enable orders")
@@ -342,7 +342,7 @@ def test_status_tells_the_gates_that_are_closed_and_insight_why(desk: Desk) -> N
         return (
             [view.name for view in shown.closed],
             shown.closed_total,
-            Insight(desk.ledger).closed(shown.closed, desk.now),
+            Insight(desk.ledger).describe_blocks(shown.closed, desk.now),
         )
 
     limit(desk, ACME, rate=Rate.parse("5/s"), burst=1)
@@ -397,7 +397,7 @@ def test_a_target_is_told_with_counts_and_its_oldest_deliverys_cause(desk: Desk)
 @pytest.mark.promise("why")
 def test_what_keeps_back_all_of_a_target_comes_before_what_is_one_deliverys_cause(desk: Desk) -> None:
     held = one(desk)
-    desk.change("UPDATE @delivery_state SET hold = ?", int(Hold.OPERATOR))
+    desk.change("UPDATE @delivery_state SET hold = ?", int(HoldReason.OPERATOR))
     assert why(desk, destination="job").text.startswith(f"the oldest, {held}, is held by an operator")
     pause(desk, ALL, desk.now + MINUTE)
     for which in ({"destination": "job"}, {}):
@@ -601,7 +601,7 @@ def worked(desk: Desk, attempts: int, busy_us: int, **more: int) -> None:
 
 
 def load(desk: Desk, gate: Gate = ALL) -> Load:
-    found: Load = desk.ledger.read_sync(lambda tx: Meter(tx, desk.now).load(gate))
+    found: Load = desk.ledger.read_sync(lambda tx: LoadMeter(tx, desk.now).load(gate))
     return found
 
 

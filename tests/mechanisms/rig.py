@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from tests.acceptance.cli_rig import until
 
 from redrive import Context, Policy, Redrive, Retry, WorkerSettings
-from redrive.queues.broker import Broker
+from redrive.queues.broker import TicketBroker
 from redrive.runtime.dedicated_relay import relay
 
 BROKERS = ("redis", "rabbitmq", "sqs")
@@ -31,19 +31,19 @@ def new_queue(kind: str, server_url: str, name: str | None = None) -> str:
     return f"{server_url}/123456789012/{name}"
 
 
-def on_queue(mechanism: str, action: Callable[[Broker], Awaitable[Any]]) -> Any:
+def on_queue(mechanism: str, action: Callable[[TicketBroker], Awaitable[Any]]) -> Any:
     """Run ``action`` on a new connection to the ticket queue."""
 
     async def run() -> Any:
         async with contextlib.AsyncExitStack() as stack:
-            broker = Broker(mechanism, "development")
+            broker = TicketBroker(mechanism, "development")
             stack.push_async_callback(broker.close)
             return await action(broker)
 
     return asyncio.run(run())
 
 
-async def wipe(broker: Broker) -> None:
+async def wipe(broker: TicketBroker) -> None:
     """Remove the waiting tickets."""
     for _ in range(await broker.depth()):
         await broker.take(0)

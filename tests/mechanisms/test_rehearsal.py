@@ -92,7 +92,7 @@ def assert_passed(ran: Ran) -> None:
 def assert_clean(app: Redrive) -> None:
     deliveries = [one for one in app.operations.search(limit=1000).items if one.tenant in TENANTS]
     assert not [one for one in deliveries if one.disposition in ("waiting", "leased")]
-    assert not [one for one in app.operations.dead().items if one.tenant in TENANTS]
+    assert not [one for one in app.operations.dead_letters().items if one.tenant in TENANTS]
     assert all(plan.state.over and not plan.progress.under_way for plan in app.plans.list())
     assert not [worker for worker in app.operations.workers() if worker.routes == ROUTES]
     assert not [one for one in app.destinations.list() if one.tenant in TENANTS and "127.0.0.1" in one.settings.url]
@@ -116,7 +116,7 @@ def test_passes_beside_real_work(app: Redrive, crm: cli_rig.Receiver) -> None:
     crm.answers["/"] = 400
     (rejected,) = app.publish("order.paid", {}, event_id="rejected").deliveries
     with started("worker"):
-        until(lambda: app.operations.dead().items)
+        until(lambda: app.operations.dead_letters().items)
         crm.answers.clear()
         with started("rehearse", "-o", "json", "--junit", "report.xml") as process:
             until(lambda: app.plans.list() or process.poll() is not None, TIMEOUT_S)
@@ -126,7 +126,7 @@ def test_passes_beside_real_work(app: Redrive, crm: cli_rig.Receiver) -> None:
         until(lambda: len(crm.seen) == 21)
     assert_separate_workers(app)
     assert_clean(app)
-    assert [letter.delivery for letter in app.operations.dead().items] == [rejected]
+    assert [letter.delivery for letter in app.operations.dead_letters().items] == [rejected]
     assert [plan.needs_approval for plan in app.plans.list()] == [True]
     suite = ET.parse("report.xml").getroot()[0]
     assert (suite.get("failures"), len(suite.findall("testcase"))) == ("0", CHECKS)
@@ -265,7 +265,7 @@ Releases.halt = lambda *arguments, **options: (pathlib.Path("stalled").touch(), 
         idle, busy = sorted(app.operations.workers(), key=lambda worker: worker.leases)
         os.kill(busy.pid, signal.SIGKILL)
     until(lambda: not alive(idle.pid))
-    assert (app.operations.due().leased, len(app.releases.going_out())) == (1, 1)
+    assert (app.operations.due().leased, len(app.releases.list_running())) == (1, 1)
     assert_passed(rehearse())
     assert_clean(app)
 

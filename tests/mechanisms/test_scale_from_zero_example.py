@@ -12,7 +12,7 @@ import pytest
 from tests.acceptance.cli_rig import call, finished, spawn, until
 from tests.mechanisms.rig import new_queue, on_queue
 
-from redrive.queues.broker import Broker
+from redrive.queues.broker import TicketBroker
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "scale-from-zero"
 
@@ -30,9 +30,9 @@ def test_the_example_runs(
         relaying = spawn(*relay, cwd=EXAMPLE, **secret)
         try:
             app.enqueue("receipt", 1, key="1")
-            assert until(lambda: on_queue(mechanism, Broker.depth)) == 1
+            assert until(lambda: on_queue(mechanism, TicketBroker.depth)) == 1
             assert "order 1" in call(*worker, cwd=EXAMPLE, **secret).out
-            assert on_queue(mechanism, Broker.depth) == 0
+            assert on_queue(mechanism, TicketBroker.depth) == 0
         finally:
             relaying.terminate()
             assert finished(relaying).code == 0

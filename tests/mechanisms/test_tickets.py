@@ -14,11 +14,11 @@ from tests.services.brokers import RedisServer
 
 from redrive import Redrive
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.ports import Extended
+from redrive.domain.ports import RenewalResult
 from redrive.domain.units import HOUR
 from redrive.errors import RedriveError
 from redrive.ledger.stats.startable import startable
-from redrive.queues.broker import Broker
+from redrive.queues.broker import TicketBroker
 from redrive.queues.relay import LaggingDepth
 from redrive.queues.url import BrokerUrl
 from redrive.runtime import relay_role, ticket_worker
@@ -37,7 +37,7 @@ def no_periodic_looks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ticket_worker, "EXPIRY_S", 1e6)
 
 
-async def depth_becomes(broker: Broker, depth: int) -> None:
+async def depth_becomes(broker: TicketBroker, depth: int) -> None:
     async with asyncio.timeout(30):
         while await broker.depth() != depth:
             await asyncio.sleep(0.05)
@@ -45,7 +45,7 @@ async def depth_becomes(broker: Broker, depth: int) -> None:
 
 @on_brokers
 def test_each_take_removes_one_ticket(mechanism: str) -> None:
-    async def scenario(broker: Broker) -> None:
+    async def scenario(broker: TicketBroker) -> None:
         assert (await broker.depth(), await broker.take(0), await broker.take(1)) == (0, False, False)
         waiting = asyncio.create_task(broker.take(20))
         await broker.send(12)
@@ -58,7 +58,7 @@ def test_each_take_removes_one_ticket(mechanism: str) -> None:
 
 @on_brokers
 def test_messages_of_another_application_are_left_in_the_queue(mechanism: str) -> None:
-    async def scenario(broker: Broker) -> None:
+    async def scenario(broker: TicketBroker) -> None:
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(f"redrive.queues.{BrokerUrl.parse(mechanism).kind}.TICKET", '{"order": 1}')
             await broker.send(3)
@@ -76,14 +76,14 @@ def test_messages_of_another_application_are_left_in_the_queue(mechanism: str) -
 def test_a_dedicated_relay_asks_for_workers_and_a_burst_clears_the_queue(fleet: Fleet) -> None:
     fleet.enqueue("plain", 10)
     with fleet.running(as_relay=True):
-        until(lambda: on_queue(fleet.mechanism, Broker.depth) >= 3)  # 10 deliveries for workers with 4 slots
+        until(lambda: on_queue(fleet.mechanism, TicketBroker.depth) >= 3)  # 10 deliveries for workers with 4 slots
         on_queue(fleet.mechanism, wipe)
-        until(lambda: on_queue(fleet.mechanism, Broker.depth))
+        until(lambda: on_queue(fleet.mechanism, TicketBroker.depth))
         assert not fleet.attempts
     with fleet.app() as app:
         asyncio.run(app.work(burst=True))
     assert len(fleet.attempts) == 10
-    assert on_queue(fleet.mechanism, Broker.depth) == 0
+    assert on_queue(fleet.mechanism, TicketBroker.depth) == 0
 
 
 @on_redis
@@ -182,7 +182,7 @@ def test_workers_poll_during_a_broker_outage(fleet: Fleet, caplog: pytest.LogCap
 @on_sqlite
 @on_redis
 def test_the_relay_claims_when_its_tickets_vanish(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Broker, "send", lambda self, count: asyncio.sleep(0))
+    monkeypatch.setattr(TicketBroker, "send", lambda self, count: asyncio.sleep(0))
     with fleet.running():
         fleet.enqueue("delayed", delay=0.3)
         fleet.finish()
@@ -237,7 +237,9 @@ def test_a_stale_depth_neither_floods_nor_starves_the_queue() -> None:
 def test_a_dormant_worker_skips_heartbeats_only_while_it_has_no_leases(monkeypatch: pytest.MonkeyPatch) -> None:
     now, held, beats = 0, [], []
     monkeypatch.setattr(heartbeat, "lease_clock", lambda: now)
-    heart = heartbeat.Heartbeat(lambda _: beats.append(now) or Extended(set()), lambda: held, 30, dormant=lambda: True)
+    heart = heartbeat.Heartbeat(
+        lambda _: beats.append(now) or RenewalResult(set()), lambda: held, 30, dormant=lambda: True
+    )
     for now in range(10, 90, 10):
         if now == 70:
             held.append(SimpleNamespace(key=(1, 1, 0)))
@@ -251,7 +253,7 @@ def test_the_relay_announces_outgoing_queue_messages(fleet: Fleet, redis_url: st
     app = fleet.app(queues={"orders": {"kind": "redis-stream", "url": redis_url, "queue": "announced"}})
     with fleet.running(app, as_relay=True):
         app.send("orders", b"{}", key="1")
-        assert until(lambda: on_queue(fleet.mechanism, Broker.depth)) == 1
+        assert until(lambda: on_queue(fleet.mechanism, TicketBroker.depth)) == 1
 
 
 @on_redis

@@ -21,7 +21,7 @@ from redrive.domain.outcome import DELIVERED, Outcome
 from redrive.simulation.engine import simulate
 from redrive.simulation.fleet import Scaling
 from redrive.simulation.scenario import built_in, parse
-from redrive.simulation.workload import Receiver, Workload
+from redrive.simulation.workload import SimulatedReceiver, Workload
 from redrive.worker.heartbeat import Heartbeat
 from redrive.worker.settings import WorkerSettings
 
@@ -80,7 +80,7 @@ class RealRun:
         self.loop, self.stack, self.url, self.workload = loop, stack, url, workload
         self.scenario = workload.scenario
         self.policy = self.scenario.policies[policy]
-        self.receiver = Receiver(workload)
+        self.receiver = SimulatedReceiver(workload)
         self.stops: list[asyncio.Event] = []
         self.producer = self.open()
         if self.scenario.limits.rate:

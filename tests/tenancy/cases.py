@@ -13,7 +13,7 @@ from redrive.auth.tokens import Tokens
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.errors import RedriveError
-from redrive.ledger.queries.filters import AuditFilter, DeadFilter, DeliveryFilter
+from redrive.ledger.queries.filters import AuditFilter, DeadLetterFilter, DeliveryFilter
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend
@@ -65,11 +65,11 @@ def cases(world, tenant):
     def schedule(**rest):
         return each("name", tenant.schedule, **rest)
 
-    dead_filters = [*filters(DeadFilter), DeadFilter(deliveries=[tenant.dead])]
+    dead_filters = [*filters(DeadLetterFilter), DeadLetterFilter(deliveries=[tenant.dead])]
     selections = [
-        *map(Selection, filters(DeadFilter)),
+        *map(Selection, filters(DeadLetterFilter)),
         Selection(deliveries=(tenant.dead,)),
-        Selection(DeadFilter(tenant=world.own.name), (tenant.dead,)),
+        Selection(DeadLetterFilter(tenant=world.own.name), (tenant.dead,)),
     ]
     resends = [
         Resend(deliveries=(tenant.delivered,)),
@@ -83,23 +83,26 @@ def cases(world, tenant):
     ids = (tenant.destination, tenant.dead, tenant.planned)
     return {
         "audit.list": each("filters", None, *(AuditFilter(target=target) for target in (*ids, tenant.name))),
-        "audit.lately": [{"since": 0}],
+        "audit.recent_activity": [{"since": 0}],
         "audit.export": whole_ledger,
         "audit.checkpoint": whole_ledger,
         "audit.verify": whole_ledger,
         "history.event": each("event_id", tenant.event),
         "history.destination": each("destination_id", tenant.destination),
-        "history.deaths": each("destination_id", tenant.destination),
+        "history.dead_letters": each("destination_id", tenant.destination),
         "history.redrive": replay(),
         "insight.why": each("target", tenant.dead, tenant.destination, tenant.destination_name),
         "insight.explain": delivery(),
-        "insight.closed": [{"found": world.app.limits.list(), "now": world.night.desk.now}],
-        "insight.failing": whole_ledger,
-        "insight.figures": [{}, {"window_us": 600_000_000}],
+        "insight.describe_blocks": [{"found": world.app.limits.list(), "now": world.night.desk.now}],
+        "insight.failing_destinations": whole_ledger,
+        "insight.statistics": [{}, {"window_us": 600_000_000}],
         "limits.list": whole_ledger,
         "operations.search": searches(DeliveryFilter),
         "operations.show": delivery(),
-        "operations.named": [*each("text", tenant.event, tenant.event_key), {"text": "E-1", "tenants": [tenant.name]}],
+        "operations.find_by_key": [
+            *each("text", tenant.event, tenant.event_key),
+            {"text": "E-1", "tenants": [tenant.name]},
+        ],
         "operations.policy": delivery(),
         "operations.attempts": delivery(),
         "operations.timeline": delivery(),
@@ -108,9 +111,9 @@ def cases(world, tenant):
         "operations.has_result": delivery(),
         "operations.progress": delivery(),
         "operations.payload_size": delivery(),
-        "operations.dead": searches(DeadFilter),
-        "operations.dead_counts": each("filters", None, *dead_filters),
-        "operations.dead_errors": each("filters", None, *dead_filters),
+        "operations.dead_letters": searches(DeadLetterFilter),
+        "operations.dead_letter_counts": each("filters", None, *dead_filters),
+        "operations.dead_letter_errors": each("filters", None, *dead_filters),
         "operations.destination_names": whole_ledger,
         "operations.status": whole_ledger,
         "operations.due": whole_ledger,
@@ -118,29 +121,29 @@ def cases(world, tenant):
         "operations.envelopes": whole_ledger,
         "operations.retention": whole_ledger,
         "operations.verify": whole_ledger,
-        "operations.naming.meant": [*gate(), *gate(tenant=tenant.name)],
-        "operations.naming.unknown": each("filters", DeadFilter(destination=f"{tenant.destination_name}x")),
+        "operations.naming.resolve": [*gate(), *gate(tenant=tenant.name)],
+        "operations.naming.unknown": each("filters", DeadLetterFilter(destination=f"{tenant.destination_name}x")),
         "operations.naming.labels": whole_ledger,
         "operations.naming.destinations": whole_ledger,
         "operations.naming.destination_key": each("name", tenant.destination_name, tenant.destination),
         "operations.pausing.in_doubt": gate(paused=True),
-        "operations.pausing.board": [{}, {"tenant": tenant.name}],
+        "operations.pausing.active_pauses": [{}, {"tenant": tenant.name}],
         "destinations.get": destination(),
         "destinations.list": [{}, {"tenant": tenant.name}],
         "destinations.preview_removal": destination(),
         "destinations.schemas": whole_ledger,
         "plans.rules": whole_ledger,
-        "plans.look": [*each("selection", *selections, *resends), *each("selection", selections[0], unpaused=True)],
+        "plans.preview": [*each("selection", *selections, *resends), *each("selection", selections[0], unpaused=True)],
         "plans.list": [{}, {"after": tenant.running}],
         "plans.show": replay(),
         "plans.items": replay(),
         "plans.diff": replay(),
-        "releases.going_out": whole_ledger,
+        "releases.list_running": whole_ledger,
         "releases.reasons": replay(),
         "releases.obstacles": replay(),
         "releases.canary": replay(),
         "releases.watch": each("redrive_id", tenant.planned, stop=threading.Event(), wait_s=0, seen=lambda view: None),
-        "letters.look": each("selection", *selections),
+        "dead_letters.preview": each("selection", *selections),
         "bulk.preview_retry": each("deliveries", *unfinished),
         "bulk.preview_cancel": each("deliveries", *unfinished),
         "schedules.list": whole_ledger,
@@ -169,7 +172,7 @@ def cases(world, tenant):
         "limits.clear": gate(),
         "limits.unblock": gate(**REASON),
         "limits.apply": whole_ledger,
-        "plans.approve_over": [{"most": 5, **REASON}],
+        "plans.set_approval_threshold": [{"most": 5, **REASON}],
         "plans.approve": replay(**REASON),
         "releases.set_rate": replay(rate=Rate.parse("1/s"), **REASON),
         "releases.halt": replay(**REASON),
@@ -178,9 +181,9 @@ def cases(world, tenant):
         "releases.end": each("redrive_id", tenant.running, **REASON),
         "releases.start": each("redrive_id", tenant.running),
         "plans.reject": replay(**REASON),
-        "letters.approve_discard": each("selection", *selections, **REASON),
-        "letters.correct": delivery(tenant.dead, payload={"fixed": True}, doubts_settled=True, **REASON),
-        "letters.discard": each("selection", *selections, **REASON),
+        "dead_letters.approve_discard": each("selection", *selections, **REASON),
+        "dead_letters.correct": delivery(tenant.dead, payload={"fixed": True}, doubts_settled=True, **REASON),
+        "dead_letters.discard": each("selection", *selections, **REASON),
         "bulk.retry": each("deliveries", *unfinished, **REASON),
         "operations.cancel": delivery(tenant.held, **REASON),
         "bulk.cancel": each("deliveries", *unfinished, **REASON),
@@ -210,7 +213,7 @@ def cases(world, tenant):
         "destinations.add": [
             {"name": "new", "settings": replace(world.settings, allow_http=True), "tenant": tenant.name}
         ],
-        "destinations.change": [
+        "destinations.update": [
             *destination(settings=replace(world.settings, event_types=("order.*",)), current=world.settings),
             *destination(settings=replace(world.settings, excerpt=5)),
         ],

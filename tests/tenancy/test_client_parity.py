@@ -17,15 +17,15 @@ from redrive.domain.actor import Actor, Role
 
 pytestmark = pytest.mark.promise("client-as-library")
 LOCAL_ONLY = {
-    *("audit.checkpoint", "audit.export", "audit.lately", "audit.verify", "limits.apply"),
-    *("operations.has_result", "operations.named", "operations.payload_size", "operations.policy"),
-    *("operations.purge", "operations.repair_clock", "operations.verify", "releases.canary", "releases.going_out"),
+    *("audit.checkpoint", "audit.export", "audit.recent_activity", "audit.verify", "limits.apply"),
+    *("operations.has_result", "operations.find_by_key", "operations.payload_size", "operations.policy"),
+    *("operations.purge", "operations.repair_clock", "operations.verify", "releases.canary", "releases.list_running"),
     *("sweeps.explain", "sweeps.export", "sweeps.install", "sweeps.receipts", "sweeps.suggest"),
     *("sweeps.install_sql", "sweeps.uninstall", "sweeps.uninstall_sql"),
     *("tokens.create", "tokens.list", "tokens.revoke"),
 }
 """Operations that need direct database access."""
-RESOLVED_BY_THE_SERVER = {f"operations.naming.{name}" for name in ("meant", "unknown", "labels", "destination_key")}
+RESOLVED_BY_THE_SERVER = {f"operations.naming.{name}" for name in ("resolve", "unknown", "labels", "destination_key")}
 """The client leaves names as they are, because the server resolves them in the request that uses them."""
 
 
@@ -54,22 +54,22 @@ def differs_on_purpose(name, arguments, actor):
     """Return whether the manual lists this call as a difference between the client and the library."""
     if name in RESOLVED_BY_THE_SERVER or name == "schedules.next":  # the client uses its own clock
         return True
-    if name in ("operations.search", "operations.dead") and "after" in arguments:  # the API signs its cursors
+    if name in ("operations.search", "operations.dead_letters") and "after" in arguments:  # the API signs its cursors
         return True
-    takes_a_name = "gate" not in arguments or actor.sees_all  # the library's filters and scopes take the ID
+    takes_a_name = "gate" not in arguments or actor.is_unrestricted  # the library's filters and scopes take the ID
     is_named = re.search(r"(Filter\(.*destination|Gate\(.*name)='acme-hooks'", repr(arguments))
-    return (name == "audit.list" and not actor.sees_all) or (is_named and takes_a_name)
+    return (name == "audit.list" and not actor.is_unrestricted) or (is_named and takes_a_name)
 
 
 def timeline(history):
     """Return a function that reads a destination's whole timeline, which the client returns from ``destination``."""
     return lambda **arguments: sorted(
-        [*history.destination(**arguments), *history.deaths(**arguments)], key=lambda entry: entry.at
+        [*history.destination(**arguments), *history.dead_letters(**arguments)], key=lambda entry: entry.at
     )
 
 
 def method(backend, name):
-    return timeline(backend.history) if name in ("history.destination", "history.deaths") else find(backend, name)
+    return timeline(backend.history) if name in ("history.destination", "history.dead_letters") else find(backend, name)
 
 
 def comparable(world, error, output):

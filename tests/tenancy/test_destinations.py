@@ -11,7 +11,7 @@ from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind, Limit
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
-from redrive.ledger.queries.filters import DeadFilter
+from redrive.ledger.queries.filters import DeadLetterFilter
 from redrive.recovery.preview import Selection
 from redrive.webhooks.settings import SigningSecret
 
@@ -28,7 +28,7 @@ def test_the_tenant_argument_confines_an_id(world, backend, tenant):
     destinations, target, before = backend.destinations, world.other.destination, world.snapshot(world.other)
     for method, arguments in (
         (destinations.get, {}),
-        (destinations.change, {"settings": replace(world.settings, excerpt=5)}),
+        (destinations.update, {"settings": replace(world.settings, excerpt=5)}),
         (destinations.rotate_secret, {"ref": "env:TENANCY_TEST_SECRET", "overlap_us": 1_000_000}),
         (destinations.test, {}),
         (destinations.disable, {"reason": "testing"}),
@@ -39,7 +39,7 @@ def test_the_tenant_argument_confines_an_id(world, backend, tenant):
         with pytest.raises(NotFound):
             method(target, tenant=tenant, **arguments)
     with pytest.raises(NotFound):
-        backend.letters.discard(Selection(DeadFilter(tenant=tenant), (world.other.dead,)), reason="testing")
+        backend.dead_letters.discard(Selection(DeadLetterFilter(tenant=tenant), (world.other.dead,)), reason="testing")
     assert world.snapshot(world.other) == before
     assert destinations.get(target).tenant == "zenith"
 
@@ -71,7 +71,7 @@ def test_only_an_unrestricted_admin_sets_privileged_settings(world, backend, cha
     settings, before = replace(world.settings, **change), world.snapshot(world.own)
     for actor in (Actor("ada", Role.ADMIN, tenants=frozenset({"acme"})), Actor("ada", Role.APPROVER)):
         with pytest.raises(Forbidden):
-            backend.destinations.change(world.own.destination, settings, actor=actor)
+            backend.destinations.update(world.own.destination, settings, actor=actor)
         with pytest.raises(Forbidden):
             backend.destinations.add("new", replace(settings, allow_http=False), tenant="acme", actor=actor)
         with pytest.raises(Forbidden):
@@ -83,21 +83,21 @@ def test_a_masked_url_is_never_stored(world, backend):
     masked = world.client().destinations.get(world.own.destination).settings
     with pytest.raises(InvalidInput):
         backend.destinations.add("copy", masked, tenant="acme")
-    backend.destinations.change(world.own.destination, replace(masked, excerpt=5), current=masked)
+    backend.destinations.update(world.own.destination, replace(masked, excerpt=5), current=masked)
     assert world.app.destinations.get(world.own.destination).settings == replace(world.settings, excerpt=5)
 
 
 def test_current_detects_a_change_to_the_hidden_path(world, backend):
     current = backend.destinations.get(world.own.destination).settings
-    world.app.destinations.change(world.own.destination, replace(world.settings, url=f"{world.settings.url}/v2"))
+    world.app.destinations.update(world.own.destination, replace(world.settings, url=f"{world.settings.url}/v2"))
     with pytest.raises(Conflict):
-        backend.destinations.change(world.own.destination, replace(current, excerpt=5), current=current)
+        backend.destinations.update(world.own.destination, replace(current, excerpt=5), current=current)
 
 
 def test_the_client_can_turn_a_policy_option_off(world):
     for value in (True, False):
         policy = replace(world.settings.policy, count_throttled=value)
-        world.client().destinations.change(world.own.destination, replace(world.settings, policy=policy))
+        world.client().destinations.update(world.own.destination, replace(world.settings, policy=policy))
         assert world.app.destinations.get(world.own.destination).settings.policy == policy
 
 
@@ -107,7 +107,7 @@ def test_the_client_returns_the_servers_rules_and_detects_stale_values(world):
     client, gate = world.client(), Gate(GateKind.TENANT, "acme")
     assert client.plans.rules() == world.app.recovery
     for call in (
-        lambda: client.plans.approve_over(1, reason="testing", seen=RecoveryRules(approve_over=2)),
+        lambda: client.plans.set_approval_threshold(1, reason="testing", seen=RecoveryRules(approve_over=2)),
         lambda: client.limits.set(gate, rate="1/s", seen=Limit(concurrency=2)),
         lambda: client.destinations.set_schema("order.paid", {}, current={"type": "object"}),
     ):
@@ -146,7 +146,7 @@ def test_concurrent_updates_are_not_lost(any_world):
             app.destinations.set_schema("order.paid", {"title": refs[number]}, current=schema)
 
         def set_threshold(app, number, rules=rules):
-            app.plans.approve_over(rules.approve_over + number + 1, reason="testing", seen=rules)
+            app.plans.set_approval_threshold(rules.approve_over + number + 1, reason="testing", seen=rules)
 
         assert [concurrently(any_world, call) for call in (rotate, set_schema, set_threshold)] == [2, 1, 1]
         assert set(refs) <= {secret.ref for secret in app.destinations.get(target).settings.secrets}
@@ -157,8 +157,8 @@ def test_a_masked_url_stands_only_for_its_own_destination(world):
     own, other = (destinations.get(tenant.destination).settings for tenant in (world.own, world.other))
     for url in (other.url, f"{own.url}?version=2", f"{own.url}/orders"):
         with pytest.raises(InvalidInput):
-            destinations.change("acme-hooks", replace(own, url=url), tenant="acme")
-    destinations.change("acme-hooks", replace(own, excerpt=5), tenant="acme")
+            destinations.update("acme-hooks", replace(own, url=url), tenant="acme")
+    destinations.update("acme-hooks", replace(own, excerpt=5), tenant="acme")
     assert world.app.destinations.get(world.own.destination).settings.url == world.settings.url
 
 

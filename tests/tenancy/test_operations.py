@@ -6,9 +6,9 @@ import pytest
 from tests.tenancy.cases import OPERATIONS, attempt, cases, find
 from tests.tenancy.world import NOBODY, anonymous, leaks
 
-from redrive.access.declaration import Partition
+from redrive.access.declaration import AccessPartition
 from redrive.api.derived import SERVICES
-from redrive.api.route import Row
+from redrive.api.route import ApiRoute
 from redrive.api.router import routes
 from redrive.auth.tokens import Tokens
 from redrive.domain.actor import Actor, Role
@@ -20,12 +20,12 @@ SEVERAL = Actor("ada", Role.ADMIN, tenants=frozenset({"acme", "default"}))
 SELECTED = Actor("ada", Role.ADMIN).within("acme")
 INTERNAL = {
     "audit": "refuse",
-    "destinations": "disable_by_itself disable_gone reconcile tried",
-    "operations": "begins cursor event_payload flagged look_alike",
+    "destinations": "disable_automatically disable_gone reconcile record_probe",
+    "operations": "decode_cursor cursor event_payload exceeded_limits find_similar_key",
     "releases": "advance run step",
     "schedules": "rules",
-    "sweeps": "backlogs broken policy problem",
-    "tokens": "actor link sign_in sign_out",
+    "sweeps": "backlogs describe_failure describe_problem policy",
+    "tokens": "authenticate create_sign_in_link sign_in sign_out",
 }
 """Public methods that only redrive itself calls, on behalf of no user."""
 
@@ -35,7 +35,10 @@ def test_every_public_method_is_declared_and_has_a_case(world):
         f"{attribute}.{name}"
         for attribute, service in {**SERVICES, "tokens": Tokens}.items()
         for name, member in vars(service).items()
-        if inspect.isfunction(member) and name[0] != "_" and name not in INTERNAL.get(attribute, "").split()
+        if inspect.isfunction(member)
+        and name == member.__name__
+        and name[0] != "_"
+        and name not in INTERNAL.get(attribute, "").split()
     }
     assert methods == OPERATIONS.keys() == cases(world, world.other).keys()
     assert all(cases(world, world.other).values())
@@ -46,7 +49,7 @@ def check_isolation(world, backend, actor):
     before, problems = world.snapshot(world.other), []
     unknown = cases(world, NOBODY)
     for name, calls in cases(world, world.other).items():
-        method, is_ledger_wide = find(backend, name), OPERATIONS[name].partition is Partition.NONE
+        method, is_ledger_wide = find(backend, name), OPERATIONS[name].partition is AccessPartition.NONE
         if method is None or (is_ledger_wide and actor is SELECTED):
             continue
         for arguments, unknown_arguments in zip(calls, unknown[name], strict=True):
@@ -71,8 +74,8 @@ def test_the_library_keeps_an_actor_inside_its_scope(any_world, actor):
 
 def test_the_api_keeps_a_token_inside_its_scope(world, monkeypatch):
     served = set()
-    fields = Row.fields.func
-    monkeypatch.setattr(Row, "fields", property(lambda row: served.add(row.name) or fields(row)))
+    fields = ApiRoute.fields.func
+    monkeypatch.setattr(ApiRoute, "fields", property(lambda row: served.add(row.name) or fields(row)))
     check_isolation(world, world.client(tenants=["acme"]), "")
     assert {row.name for row in routes() if row.of_tenants} - served == {"publish_events", "enqueue_jobs"}
 
@@ -86,7 +89,7 @@ def test_the_same_calls_reach_the_actors_own_tenant(world):
     unreachable = []
     for name, calls in cases(world, world.own).items():
         actor = SELECTED if name in ("destinations.add", "destinations.rotate_secret") else RESTRICTED
-        if OPERATIONS[name].partition is not Partition.NONE:
+        if OPERATIONS[name].partition is not AccessPartition.NONE:
             errors = [attempt(find(world.app, name), {**arguments, "actor": actor})[0] for arguments in calls]
             if all(isinstance(error, Forbidden | NotFound) for error in errors):
                 unreachable.append((name, errors))
@@ -99,7 +102,7 @@ def test_every_operation_refuses_a_lower_role_and_ledger_wide_ones_refuse_event_
     for name, calls in cases(world, world.own).items():
         operation = OPERATIONS[name]
         actors = [Actor("ada", role) for role in Role if role < operation.role]
-        if operation.partition < Partition.EVENT_TYPE:
+        if operation.partition < AccessPartition.EVENT_TYPE:
             actors.append(Actor("ada", Role.ADMIN, event_types=frozenset({"**"})))
         for actor in actors:
             if not isinstance(attempt(find(world.app, name), {**calls[0], "actor": actor})[0], Forbidden):

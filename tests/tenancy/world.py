@@ -17,10 +17,10 @@ from tests.acceptance.console_rig import BUSY, OK, night
 from redrive import AddressPolicy, Policy
 from redrive.api import Api
 from redrive.client import Client
-from redrive.console.server import Server
+from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind
-from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
+from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 from redrive.webhooks.settings import DestinationSettings
@@ -106,7 +106,7 @@ class World:
         for tenant in ("acme", "zenith"):
             self.shop.add(tenant, 200, 2)
         policy = tomllib.loads(POLICY)["cleanup"]["notes"]
-        self.app.cleaning.add({"notes": {**policy, "database": self.shop.url}})
+        self.app.cleanup_policies.add({"notes": {**policy, "database": self.shop.url}})
         self.app.sweeps.install()
         self.sweep = self.app.sweeps.run("notes", DUE.replace(year=2026, month=8, day=1)).id
 
@@ -114,7 +114,7 @@ class World:
     def address(self):
         """The URL of the API, which starts on first use."""
         if self._address is None:
-            server = Server(Api(self.app, rate="1000000/s", read_config=False), "127.0.0.1", 0, only=True)
+            server = AsgiServer(Api(self.app, rate="1000000/s", read_config=False), "127.0.0.1", 0, only=True)
             self._stack.callback(server.close)
             self._address = server.address
         return self._address
@@ -130,10 +130,10 @@ class World:
         return dump(
             [
                 [(view, operations.timeline(view.id)) for view in deliveries],
-                operations.dead(DeadFilter(tenant=tenant.name, state=None)).items,
+                operations.dead_letters(DeadLetterFilter(tenant=tenant.name, state=None)).items,
                 app.destinations.list(tenant=tenant.name),
                 app.history.destination(tenant.destination),
-                [pause for pause in operations.pausing.board(tenant=tenant.name).pauses if pause.kind != "all"],
+                [pause for pause in operations.pausing.active_pauses(tenant=tenant.name).pauses if pause.kind != "all"],
                 [view for view in app.limits.list() if view.name in (tenant.name, tenant.destination)],
                 [(app.plans.show(plan), app.history.redrive(plan)) for plan in (tenant.planned, tenant.running)],
                 [view for view in app.schedules.list() if view.name == tenant.schedule],

@@ -16,6 +16,7 @@ from sqlalchemy.orm import Session
 from redrive import (
     UNIQUE,
     AddressPolicy,
+    BurstResult,
     Conflict,
     Context,
     Destination,
@@ -35,12 +36,11 @@ from redrive import (
     Publication,
     Redrive,
     RedriveError,
-    Rest,
     Retry,
-    Sent,
     SigningSecret,
     Timeouts,
     TooMuchWaiting,
+    UnconfirmedDelivery,
     Unknown,
     WorkerSettings,
     __version__,
@@ -131,20 +131,20 @@ async def report(context: Context, payload: dict[str, str]) -> None:
 @app.handler("sweep", timeout="15m")
 def sweep(context: Context, payload: None) -> None:
     with sqlite3.connect("redrive.db") as connection:
-        context.close_in(connection)
+        context.complete_in(connection)
 
 
 async def effects(
     context: Context, one: AsyncConnection, two: AsyncSession, three: Session, four: sa.Connection
 ) -> None:
-    await context.close_in_async(one)
-    await context.close_in_async(two, no_op=True)
-    context.close_in(three, no_op=True)
-    context.close_in(four)
+    await context.complete_in_async(one)
+    await context.complete_in_async(two, no_op=True)
+    context.complete_in(three, no_op=True)
+    context.complete_in(four)
 
 
 @app.confirm("crm")
-async def crm_has(sent: Sent) -> bool | None:
+async def crm_has(sent: UnconfirmedDelivery) -> bool | None:
     assert_type(sent.delivery_id, str)
     assert_type(sent.payload, bytes)
     return sent.attempt > 1
@@ -199,7 +199,7 @@ async def asynchronously(connection: AsyncConnection) -> None:
     assert_type(await app.publish_many_async([Event("order.paid", {}, 1)], connection=connection), list[Publication])
     stop = asyncio.Event()
     await app.work(until_idle=True, stop=stop)
-    assert_type(await app.work(burst=True, linger="30s"), Rest | None)
+    assert_type(await app.work(burst=True, linger="30s"), BurstResult | None)
 
 
 def destinations() -> None:
@@ -220,7 +220,7 @@ def destinations() -> None:
     made = app.destinations.add("crm", settings, tenant="acme", actor="ann")
     assert_type(made, Destination)
     assert_type(made.enabled, bool)
-    app.destinations.change("crm", settings, tenant="acme")
+    app.destinations.update("crm", settings, tenant="acme")
     app.destinations.rotate_secret("crm", "env:NEW", overlap_us=86_400_000_000, tenant="acme")
     assert_type(app.destinations.list(tenant=None), list[Destination])
     assert_type(app.destinations.disable("crm", reason="maintenance", tenant="acme"), int)
@@ -241,9 +241,9 @@ def operate(delivery_id: str) -> None:
         assert_type(entry.at, int)
     assert_type(operations.payload(delivery_id), tuple[str, bytes])
     assert_type(operations.cancel(delivery_id, reason="duplicate order", actor="ann"), bool)
-    for letter in operations.dead().items:
+    for letter in operations.dead_letters().items:
         assert_type(letter.cause, str)
-    for count in operations.dead_counts():
+    for count in operations.dead_letter_counts():
         assert_type(count.count, int)
     assert_type(operations.status().environment, str)
     assert_type(operations.due().next_due_us, int | None)
@@ -278,21 +278,21 @@ def receive_once(request_headers: Mapping[str, str], body: bytes, engine: sa.Eng
     assert_type((message.id, message.sent_at, message.event_type), tuple[str, int, str | None])
     with engine.begin() as connection:
         inbox.create(connection)
-        assert_type(inbox.first(connection, message.id), bool)
+        assert_type(inbox.record_if_new(connection, message.id), bool)
         assert_type(inbox.prune(connection), int)
     assert_type(inbox.table, sa.Table)
     return DUPLICATE
 
 
 async def receive_once_async(session: AsyncSession) -> None:
-    assert_type(await Inbox().first_async(session, "dlv_1"), bool)
+    assert_type(await Inbox().record_if_new_async(session, "dlv_1"), bool)
 
 
 def from_afar() -> None:
     with Client("https://ops.example.com", "redrive_token") as far:
         assert_type(far.publish("order.paid", {}, event_id="A-1"), Publication)
         assert_type(far.enqueue("invoice", {"amount": 1}, key=7), Job)
-        assert_type([one.count for one in far.operations.dead_counts()], list[int])
+        assert_type([one.count for one in far.operations.dead_letter_counts()], list[int])
         plan = far.plans.create(Selection(deliveries=("dlv_1",)), reason="mended")
         assert_type(far.releases.start(plan.id).delivered, int)
         assert_type(far.destinations.get("hooks"), Destination)

@@ -16,7 +16,7 @@ from tests.acceptance.crash.rig import KILLED, Rig, receiver
 from tests.acceptance.crash.scenario import Scenario
 
 from redrive.domain import identity
-from redrive.testing.checker import RULES, Report, check
+from redrive.testing.checker import RULES, CheckerReport, check
 from redrive.testing.evidence import EffectsLog, ProducerLog, read_lines
 
 EVENTS = {"ok": 2, "flaky": 2, "bad": 1, "hang": 1, "down": 1, "limited": 1}
@@ -40,7 +40,7 @@ class Record:
     names: dict[str, str]
     """Delivery IDs by key."""
 
-    def check(self, **options: Any) -> Report:
+    def check(self, **options: Any) -> CheckerReport:
         return check(self.producer, self.ledger, self.requests, self.effects, **options)
 
     def request(self, key: str, attempt: str = "0.1") -> dict[str, Any]:

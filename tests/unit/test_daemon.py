@@ -8,7 +8,7 @@ import time
 import pytest
 from tests.services.threads import no_new_threads
 
-from redrive.console.background_queries import Late
+from redrive.console.background_queries import BackgroundQueries
 from redrive.process.threads import DaemonExecutor
 
 NO_THREAD = "can't start new thread"
@@ -53,7 +53,7 @@ def test_the_next_call_brings_the_thread_that_could_not_be_started() -> None:
 
 @pytest.mark.promise("no-thread-fails-alone")
 def test_what_could_not_begin_beside_the_console_begins_when_it_is_asked_for_again() -> None:
-    late = Late()
+    late = BackgroundQueries()
     with no_new_threads(), pytest.raises(RuntimeError, match=NO_THREAD):
         late.begin(["look"], lambda: 1)
     task, end = late.begin(["look"], lambda: 2), time.monotonic() + 10

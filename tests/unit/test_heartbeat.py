@@ -8,7 +8,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from redrive.domain.ports import Extended
+from redrive.domain.ports import RenewalResult
 from redrive.errors import LedgerUnavailable
 from redrive.worker import heartbeat
 from redrive.worker.heartbeat import Heartbeat
@@ -60,12 +60,12 @@ class Fleet:
         by = one.lost_by(self.time_us())
         return self.time() if by == self.time_us() else max((at for at in self.there if at <= by / 1e6), default=0.0)
 
-    def extend(self, one: int) -> Extended:
+    def extend(self, one: int) -> RenewalResult:
         if not self.up:
             raise LedgerUnavailable("away")
         self.there.append(self.time())
         self.until[one] = max(self.until[one], self.time() + LEASE_S)
-        return Extended(set())
+        return RenewalResult(set())
 
     def pass_(self, seconds: float) -> None:
         end = self.now + seconds

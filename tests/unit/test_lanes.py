@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.worker.lanes import Lanes
 
 
@@ -30,4 +30,4 @@ def test_retries_and_redrives_get_their_share_half_and_half(share: float, sizes:
 def test_whole_claims_so_that_it_holds_where_a_claim_gets_less_than_it_wants() -> None:
     lanes = Lanes(0.25)
     claims = [lanes.wants(20) for _ in range(8)]
-    assert claims == [*[Wants(20)] * 3, Wants(0, 20, 0), Wants(0, 0, 20), *[Wants(20)] * 3]
+    assert claims == [*[LaneDemand(20)] * 3, LaneDemand(0, 20, 0), LaneDemand(0, 0, 20), *[LaneDemand(20)] * 3]

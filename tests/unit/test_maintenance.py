@@ -14,12 +14,12 @@ import pytest
 from tests.sim.loop import VirtualLoop, run
 from tests.wording import mentions
 
-from redrive.domain.ports import Reaped
+from redrive.domain.ports import ReapResult
 from redrive.errors import LedgerUnavailable
 from redrive.ledger.postgres import transact
-from redrive.worker.closer import Closer
+from redrive.worker.closer import OutcomeWriter
 from redrive.worker.failures import backoff
-from redrive.worker.maintenance import Job, Maintenance, in_thread
+from redrive.worker.maintenance import Maintenance, MaintenanceTask, in_thread
 from redrive.worker.reaper import REAP_BATCH, reap
 
 
@@ -32,7 +32,7 @@ def virtual() -> Iterator[VirtualLoop]:
         loop.close()
 
 
-async def maintain(jobs: Sequence[Job], seconds: float, random: Callable[[], float] = lambda: 0.5) -> None:
+async def maintain(jobs: Sequence[MaintenanceTask], seconds: float, random: Callable[[], float] = lambda: 0.5) -> None:
     """Run jobs for so long, and end them."""
     task = asyncio.create_task(Maintenance(jobs, random).run())
     await asyncio.sleep(seconds)
@@ -67,7 +67,13 @@ def test_each_job_runs_at_its_interval_and_soon_after_the_start() -> None:
         return run
 
     with virtual() as loop:
-        run(loop, maintain([Job("often", 10.0, note("often")), Job("rarely", 3600.0, note("rarely"))], 3661.0))
+        run(
+            loop,
+            maintain(
+                [MaintenanceTask("often", 10.0, note("often")), MaintenanceTask("rarely", 3600.0, note("rarely"))],
+                3661.0,
+            ),
+        )
     assert ran["often"][:3] == pytest.approx([10, 20, 30], abs=0.01)
     assert ran["rarely"] == pytest.approx([60, 3660], abs=0.01)
 
@@ -80,7 +86,7 @@ def test_a_fleet_is_spread_over_the_interval() -> None:
 
     for u in (0.0, 0.3, 0.9):
         with virtual() as loop:
-            run(loop, maintain([Job("job", 10.0, job)], 14.5, lambda u=u: u))  # type: ignore[misc]
+            run(loop, maintain([MaintenanceTask("job", 10.0, job)], 14.5, lambda u=u: u))  # type: ignore[misc]
     assert first == pytest.approx([5, 10, 8, 14], abs=0.01)
 
 
@@ -94,7 +100,7 @@ def test_an_urgent_job_runs_at_once() -> None:
             ran.append(asyncio.get_running_loop().time())
 
         asyncio.get_running_loop().call_later(7.0, urgent.set)
-        await maintain([Job("job", 10.0, job, urgent=urgent)], 16.9)
+        await maintain([MaintenanceTask("job", 10.0, job, urgent=urgent)], 16.9)
 
     with virtual() as loop:
         run(loop, main())
@@ -110,7 +116,7 @@ def test_a_failing_job_backs_off_and_says_so_now_and_then(caplog: pytest.LogCapt
             raise LedgerUnavailable("away")
 
     with virtual() as loop, caplog.at_level(logging.WARNING, "redrive.worker"):
-        run(loop, maintain([Job("sweeping", 1.0, job)], 1000.0))
+        run(loop, maintain([MaintenanceTask("sweeping", 1.0, job)], 1000.0))
     waits = [later - sooner for sooner, later in itertools.pairwise(ran)]
     assert waits[0] == pytest.approx(1.0), "never sooner than when it works"
     assert waits[:200] == pytest.approx(sorted(waits[:200]))
@@ -135,7 +141,9 @@ def test_one_worker_of_all_runs_a_job_in_its_turn(caplog: pytest.LogCaptureFixtu
             raise LedgerUnavailable("away")
 
     async def main() -> None:
-        task = asyncio.create_task(Maintenance([Job("sweep", 10.0, job, turn_s=60.0)], lambda: 0.5, take_turn).run())
+        task = asyncio.create_task(
+            Maintenance([MaintenanceTask("sweep", 10.0, job, turn_s=60.0)], lambda: 0.5, take_turn).run()
+        )
         await asyncio.sleep(65.0)
         task.cancel()
         await asyncio.wait([task])
@@ -161,7 +169,7 @@ def test_an_unexpected_exception_ends_no_job(caplog: pytest.LogCaptureFixture) -
         ran.append("good")
 
     with virtual() as loop:
-        run(loop, maintain([Job("bad", 10.0, bad), Job("good", 10.0, good)], 31.0))
+        run(loop, maintain([MaintenanceTask("bad", 10.0, bad), MaintenanceTask("good", 10.0, good)], 31.0))
     assert ran == ["bad", "good"] * 3
     assert mentions(caplog.text, "bad failed", "1", "planted")
     assert "Traceback" in caplog.text
@@ -176,7 +184,7 @@ def test_a_blocking_job_is_told_to_stop_and_waited_for() -> None:
         ended.set()
 
     async def main() -> None:
-        task = asyncio.create_task(Maintenance([Job("job", 0.01, in_thread(job))], lambda: 0.5).run())
+        task = asyncio.create_task(Maintenance([MaintenanceTask("job", 0.01, in_thread(job))], lambda: 0.5).run())
         assert await asyncio.to_thread(began.wait, 30)
         task.cancel()
         await asyncio.wait([task])
@@ -198,7 +206,9 @@ def test_a_worker_that_ends_waits_for_the_answer_whose_turn_it_is() -> None:
         raise AssertionError("it is another's turn")
 
     async def main() -> None:
-        task = asyncio.create_task(Maintenance([Job("job", 0.01, job, turn_s=60.0)], lambda: 0.5, take_turn).run())
+        task = asyncio.create_task(
+            Maintenance([MaintenanceTask("job", 0.01, job, turn_s=60.0)], lambda: 0.5, take_turn).run()
+        )
         assert await asyncio.to_thread(asked.wait, 30)
         task.cancel()
         asyncio.get_running_loop().call_later(0.05, answer.set)
@@ -218,15 +228,15 @@ def test_reaping_goes_on_while_there_is_more() -> None:
         async def overdue(self) -> bool:
             return self.left > 0
 
-        async def reap(self, limit: int, u: list[float], routes: Any, lost_by: Any) -> Reaped:
+        async def reap(self, limit: int, u: list[float], routes: Any, lost_by: Any) -> ReapResult:
             assert lost_by(7) == 5
             assert (limit, len(u), routes) == (REAP_BATCH, REAP_BATCH, [("job", 1)])
             self.left -= 1
-            return Reaped(0, more=self.left > 0)
+            return ReapResult(0, more=self.left > 0)
 
     ledger: Any = Full()
     told: list[int] = []
-    closer = Closer(ledger, 1, lambda: None)
+    closer = OutcomeWriter(ledger, 1, lambda: None)
     asyncio.run(
         reap(ledger, [("job", 1)], closer, lambda now: now - 2, lambda: 0.5, reaped=lambda _: told.append(ledger.left))
     )

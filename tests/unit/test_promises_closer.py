@@ -9,15 +9,15 @@ from typing import Any
 import pytest
 from tests.wording import mentions
 
-from redrive.domain.delivery import Closed, Closing
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import DELIVERED, Category, Outcome, OutcomeKind
 from redrive.errors import LedgerBusy
-from redrive.worker.closer import Closer
+from redrive.worker.closer import OutcomeWriter
 
 
-def closing(seq: int) -> Closing:
-    return Closing(seq, 1, 0, 1, 0, 0, DELIVERED, 0.0, 1)
+def closing(seq: int) -> AttemptCompletion:
+    return AttemptCompletion(seq, 1, 0, 1, 0, 0, DELIVERED, 0.0, 1)
 
 
 class Slow:
@@ -27,17 +27,17 @@ class Slow:
         self.batches: list[list[int]] = []
         self.commits: asyncio.Queue[None] = asyncio.Queue()
 
-    async def close_attempts(self, worker: int, closings: list[Closing]) -> list[Closed]:
+    async def close_attempts(self, worker: int, closings: list[AttemptCompletion]) -> list[CompletionStatus]:
         self.batches.append([one.seq for one in closings])
         await self.commits.get()
-        return [Closed.APPLIED] * len(closings)
+        return [CompletionStatus.APPLIED] * len(closings)
 
 
 @pytest.mark.promise("worker-batched-closes")
 def test_a_batch_forms_while_the_one_before_it_is_in_flight() -> None:
     async def main() -> None:
         ledger: Any = Slow()
-        closer = Closer(ledger, 1, lambda: None)
+        closer = OutcomeWriter(ledger, 1, lambda: None)
         running = asyncio.create_task(closer.run())
         closer.add(closing(0))
         while not ledger.batches:
@@ -62,14 +62,14 @@ def test_a_batch_forms_while_the_one_before_it_is_in_flight() -> None:
 class Quick:
     """A ledger that commits at once."""
 
-    async def close_attempts(self, worker: int, closings: list[Closing]) -> list[Closed]:
-        return [Closed.APPLIED] * len(closings)
+    async def close_attempts(self, worker: int, closings: list[AttemptCompletion]) -> list[CompletionStatus]:
+        return [CompletionStatus.APPLIED] * len(closings)
 
 
-def told(closings: list[Closing], caplog: pytest.LogCaptureFixture) -> list[str]:
+def told(closings: list[AttemptCompletion], caplog: pytest.LogCaptureFixture) -> list[str]:
     async def main() -> None:
         ledger: Any = Quick()
-        closer = Closer(ledger, 1, lambda: None)
+        closer = OutcomeWriter(ledger, 1, lambda: None)
         for one in closings:
             closer.add(one)
         running = asyncio.create_task(closer.run())
@@ -101,7 +101,7 @@ def test_attempts_that_did_not_simply_succeed_are_told_up_to_a_bound(caplog: pyt
 def test_nothing_is_looked_at_while_nobody_listens(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Closer, "_tell", lambda self, batch: pytest.fail("it cost something"))
+    monkeypatch.setattr(OutcomeWriter, "_tell", lambda self, batch: pytest.fail("it cost something"))
     with caplog.at_level(logging.WARNING, "redrive.worker.attempts"):
         assert told([closing(1)._replace(attempt=2)], caplog) == []
 
@@ -109,7 +109,7 @@ def test_nothing_is_looked_at_while_nobody_listens(
 class Refusing:
     """A ledger that is busy."""
 
-    async def close_attempts(self, worker: int, closings: list[Closing]) -> list[Closed]:
+    async def close_attempts(self, worker: int, closings: list[AttemptCompletion]) -> list[CompletionStatus]:
         raise LedgerBusy("busy")
 
 
@@ -118,7 +118,7 @@ def test_a_fleet_does_not_come_back_in_one_instant(monkeypatch: pytest.MonkeyPat
     waits: list[float] = []
     enough = asyncio.Event()
 
-    async def pause(closer: Closer, seconds: float) -> None:
+    async def pause(closer: OutcomeWriter, seconds: float) -> None:
         waits.append(seconds)
         if len(waits) == 9:
             enough.set()
@@ -126,7 +126,7 @@ def test_a_fleet_does_not_come_back_in_one_instant(monkeypatch: pytest.MonkeyPat
 
     async def main() -> None:
         ledger: Any = Refusing()
-        closer = Closer(ledger, 1, lambda: None, lambda: random)
+        closer = OutcomeWriter(ledger, 1, lambda: None, lambda: random)
         running = asyncio.create_task(closer.run())
         closer.add(closing(1))
         async with asyncio.timeout(10):
@@ -134,7 +134,7 @@ def test_a_fleet_does_not_come_back_in_one_instant(monkeypatch: pytest.MonkeyPat
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
 
-    monkeypatch.setattr(Closer, "_pause", pause)
+    monkeypatch.setattr(OutcomeWriter, "_pause", pause)
     asyncio.run(main())
     whole = [0.05, 0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 5.0, 5.0]
     assert waits == pytest.approx([seconds * (0.5 + random) for seconds in whole])

@@ -14,7 +14,7 @@ from tests.acceptance.pages import examples
 
 from redrive import Policy, Redrive
 from redrive.bridge.adapters import open_broker
-from redrive.bridge.message import Message, Typed, decode, encode
+from redrive.bridge.message import QueueMessage, TypedHeader, decode, encode
 from redrive.bridge.settings import parse_queues
 from redrive.domain.handlers import runs_user_code
 from redrive.errors import ConfigError, PayloadInvalid, PayloadTooLarge, UnknownHandler
@@ -111,11 +111,13 @@ NAMES = st.sampled_from(["a", "é", "$bytes", "$pairs", b"\xff"])
 SCALARS = st.one_of(st.none(), st.text(), st.binary(), st.floats(allow_nan=False), st.datetimes(), st.integers())
 
 
-@given(st.binary(), st.dictionaries(NAMES, SCALARS | st.just([Typed("long", 1)]) | st.dictionaries(NAMES, SCALARS)))
+@given(
+    st.binary(), st.dictionaries(NAMES, SCALARS | st.just([TypedHeader("long", 1)]) | st.dictionaries(NAMES, SCALARS))
+)
 def test_stored_messages_round_trip(body: bytes, headers: dict[str, Any]) -> None:
-    stored = encode(Message(body, headers))
-    assert decode(stored) == Message(body, headers)
-    assert encode(Message(body, dict(reversed(headers.items())))) == stored
+    stored = encode(QueueMessage(body, headers))
+    assert decode(stored) == QueueMessage(body, headers)
+    assert encode(QueueMessage(body, dict(reversed(headers.items())))) == stored
 
 
 def test_policy_numbers_are_seconds() -> None:

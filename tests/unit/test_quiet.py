@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from redrive.domain.ports import Claimed
-from redrive.worker.exclusive import PAUSE_S, Quiet, SoloTurns
+from redrive.domain.ports import ClaimResult
+from redrive.worker.exclusive import PAUSE_S, ExclusiveAttempts, IdleBarrier
 
 
 class Time:
@@ -15,7 +15,7 @@ class Time:
 
     def __init__(self) -> None:
         self.now = 1000.0
-        self.quiet = Quiet(lambda: self.now)
+        self.quiet = IdleBarrier(lambda: self.now)
 
     def works(self) -> float:
         """Seconds until it waits again."""
@@ -69,18 +69,18 @@ def test_quiet_for_what_a_gate_keeps_back_is_paid_by_what_it_cost() -> None:
 
 
 LEASE: Any = "a lease"
-SUSPECT = Claimed([], [], solo=True)
+SUSPECT = ClaimResult([], [], solo=True)
 """Something is due that must be attempted alone, and an ordinary claim cannot have it."""
 
 
 @pytest.mark.promise("where-no-child-can-begin")
 def test_where_no_child_can_do_it_all_else_ends_first_and_nothing_begins_beside_it() -> None:
-    turns = SoloTurns(lambda: False, 30.0)
+    turns = ExclusiveAttempts(lambda: False, 30.0)
     assert not turns.is_on
     assert not turns.heard(SUSPECT)
     assert turns.is_next
     assert [turns.goes_on(busy) for busy in (2, 1, 0)] == [True] * 3, "others end, and then it is claimed"
-    assert not turns.heard(Claimed([LEASE], [0]))
+    assert not turns.heard(ClaimResult([LEASE], [0]))
     assert not turns.is_next
     assert turns.goes_on(1), "it runs"
     assert not turns.goes_on(0), "and has ended"
@@ -89,7 +89,9 @@ def test_where_no_child_can_do_it_all_else_ends_first_and_nothing_begins_beside_
 @pytest.mark.promise("gated-suspects-cost-little")
 def test_what_children_see_to_stops_nothing_here() -> None:
     for others, cannot_be_had in ((True, False), (None, True)):
-        turns = SoloTurns(lambda others=others: others, 30.0)  # type: ignore[misc]
+        turns = ExclusiveAttempts(lambda others=others: others, 30.0)  # type: ignore[misc]
         assert turns.heard(SUSPECT) is cannot_be_had
         assert not turns.is_on
-    assert SoloTurns(None, 30.0).heard(Claimed([], [], closed=True)), "nor can what a gate keeps back be had"
+    assert ExclusiveAttempts(None, 30.0).heard(ClaimResult([], [], closed=True)), (
+        "nor can what a gate keeps back be had"
+    )

@@ -11,11 +11,11 @@ from redrive.errors import InvalidInput
 from redrive.simulation import engine
 from redrive.simulation.engine import simulate
 from redrive.simulation.fleet import Scaling
-from redrive.simulation.result import Result
+from redrive.simulation.result import SimulationResult
 from redrive.simulation.scenario import built_in, load, parse
 
 
-def run(*lines: str, fleet: Scaling = Scaling.WARM) -> Result:
+def run(*lines: str, fleet: Scaling = Scaling.WARM) -> SimulationResult:
     """Simulate attempts that take one second, with retry delays of exactly 1, 2, 4, ... seconds."""
     return simulate(parse("\n".join(["destination.latency = 1", 'policies.p.jitter = "none"', *lines])), [fleet])[0]
 

@@ -9,12 +9,12 @@ import pytest
 
 from redrive.domain.delivery import Lease
 from redrive.domain.outcome import DELIVERED, INTERRUPTED, THROTTLED, Category, Outcome, OutcomeKind
-from redrive.domain.ports import Claimed
+from redrive.domain.ports import ClaimResult
 from redrive.domain.worker_report import DestinationTally, TenantTally, WorkerReport
 from redrive.worker import blocks, tally
-from redrive.worker.blocks import Blocks
-from redrive.worker.maintenance import Job, Maintenance
-from redrive.worker.tally import Tally
+from redrive.worker.blocks import BlockedDestinations
+from redrive.worker.maintenance import Maintenance, MaintenanceTask
+from redrive.worker.tally import WorkerStatistics
 
 DOWN = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_5XX, status=500)
 LATER = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, status=429, retry_after_us=3_600_000_000)
@@ -34,11 +34,11 @@ def lease(seq: int, destination: str = "d", **fields: Any) -> Lease:
     return Lease(**{**empty, **given})
 
 
-def claimed(*leases: Lease, probes: tuple[int, ...] = (), dwell: int = 5) -> Claimed:
-    return Claimed(list(leases), [dwell] * len(leases), probes=frozenset(probes), lock_wait_us=3)
+def claimed(*leases: Lease, probes: tuple[int, ...] = (), dwell: int = 5) -> ClaimResult:
+    return ClaimResult(list(leases), [dwell] * len(leases), probes=frozenset(probes), lock_wait_us=3)
 
 
-def taken(counts: Tally) -> WorkerReport:
+def taken(counts: WorkerStatistics) -> WorkerReport:
     found = counts.take()
     assert found is not None
     return found
@@ -48,7 +48,7 @@ def taken(counts: Tally) -> WorkerReport:
 
 
 def test_what_a_worker_did_is_counted_once() -> None:
-    counts = Tally()
+    counts = WorkerStatistics()
     counts.claimed(claimed(lease(1), lease(2), lease(3, tenant="other"), dwell=5))
     counts.claimed(claimed(lease(4), dwell=50))
     counts.claimed(claimed())
@@ -61,7 +61,7 @@ def test_what_a_worker_did_is_counted_once() -> None:
 
 
 def test_claims_that_bring_nothing_are_worth_no_report() -> None:
-    counts = Tally()
+    counts = WorkerStatistics()
     counts.claimed(claimed())
     assert counts.take() is None
     counts.claimed(claimed(lease(1)))
@@ -70,7 +70,7 @@ def test_claims_that_bring_nothing_are_worth_no_report() -> None:
 
 def test_tenants_beyond_a_thousand_are_counted_together(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tally, "TENANTS", 3)
-    counts = Tally()
+    counts = WorkerStatistics()
     counts.claimed(claimed(*(lease(n, tenant=f"t{n % 6}") for n in range(24)), dwell=2))
     found = {one.tenant: one for one in taken(counts).tenants}
     assert {name: one.served for name, one in found.items()} == {"t0": 4, "t1": 4, "t2": 4, "": 12}
@@ -79,7 +79,7 @@ def test_tenants_beyond_a_thousand_are_counted_together(monkeypatch: pytest.Monk
 
 @pytest.mark.promise("breaker-counts-answers")
 def test_what_never_started_counts_as_nothing() -> None:
-    counts = Tally()
+    counts = WorkerStatistics()
     counts.ended(lease(1), INTERRUPTED, 0)
     counts.ended(lease(2), THROTTLED, 0)
     assert counts.take() is None
@@ -88,7 +88,7 @@ def test_what_never_started_counts_as_nothing() -> None:
 @pytest.mark.promise("breaker-opens-at-its-share")
 def test_what_ended_is_reported_by_destination_as_far_as_it_says_anything() -> None:
     """Successes too: what a breaker makes of the failures of others depends on them."""
-    counts = Tally()
+    counts = WorkerStatistics()
     for seq in (1, 2):
         counts.ended(lease(seq, "fine"), DELIVERED, 1)
         counts.ended(lease(seq, "poor"), DELIVERED, 1)
@@ -106,7 +106,7 @@ def test_what_ended_is_reported_by_destination_as_far_as_it_says_anything() -> N
 
 @pytest.mark.promise("breaker-of-a-silent-destination")
 def test_a_destination_that_failed_is_named_again_until_every_worker_was_heard() -> None:
-    counts = Tally()
+    counts = WorkerStatistics()
     counts.ended(lease(1), DOWN, 15_000_000)
     assert taken(counts).destinations == [DestinationTally("d", 0, 1, None, 1, longest_us=15_000_000)]
     for _ in range(tally.ASKS):
@@ -116,7 +116,7 @@ def test_a_destination_that_failed_is_named_again_until_every_worker_was_heard()
 
 @pytest.mark.promise("breaker-told-at-once")
 def test_the_end_of_what_tried_a_destination_is_reported_at_once() -> None:
-    counts = Tally()
+    counts = WorkerStatistics()
     counts.claimed(claimed(lease(1), lease(2), probes=(2,)))
     counts.ended(lease(1, "other"), DELIVERED, 1)
     assert not counts.urgent.is_set()
@@ -127,7 +127,7 @@ def test_the_end_of_what_tried_a_destination_is_reported_at_once() -> None:
 
 @pytest.mark.promise("breaker-told-at-once")
 def test_one_that_was_to_try_and_did_not_start_is_forgotten() -> None:
-    counts = Tally()
+    counts = WorkerStatistics()
     counts.claimed(claimed(lease(1), probes=(1,)))
     counts.ended(lease(1), INTERRUPTED, 0)
     assert not counts.urgent.is_set()
@@ -141,7 +141,7 @@ def test_one_that_was_to_try_and_did_not_start_is_forgotten() -> None:
 @pytest.mark.promise("breaker-told-at-once")
 def test_what_tries_a_destination_while_a_report_is_on_its_way_is_in_the_next_one() -> None:
     """Else its breaker would wait for the end of the lease that tried it."""
-    counts = Tally()
+    counts = WorkerStatistics()
     sent: list[WorkerReport] = []
     arrived, answered = asyncio.Event(), asyncio.Event()
 
@@ -153,7 +153,7 @@ def test_what_tries_a_destination_while_a_report_is_on_its_way_is_in_the_next_on
     async def main() -> None:
         counts.claimed(claimed(lease(1), lease(2, "other"), probes=(1,)))
         counts.ended(lease(2, "other"), DELIVERED, 1)
-        reporting = Job("reporting", 0.05, report, urgent=counts.urgent)
+        reporting = MaintenanceTask("reporting", 0.05, report, urgent=counts.urgent)
         task = asyncio.create_task(Maintenance([reporting], lambda: 0.0).run())
         async with asyncio.timeout(10):
             await arrived.wait()
@@ -179,7 +179,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
 
 
 def test_a_block_reaches_its_destination_alone_and_ends(clock: list[float]) -> None:
-    told = Blocks()
+    told = BlockedDestinations()
     short = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_5XX, status=503, retry_after_us=2_000_000)
     assert told.learn(lease(1), short)
     assert [told.stands(lease(2, name)) for name in ("d", "e")] == [True, False]
@@ -191,7 +191,7 @@ def test_a_block_reaches_its_destination_alone_and_ends(clock: list[float]) -> N
 
 
 def test_a_shorter_block_does_not_end_a_longer_one(clock: list[float]) -> None:
-    told = Blocks()
+    told = BlockedDestinations()
     for seconds in (3, 1):
         told.learn(lease(1), Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, 429, seconds * 1_000_000))
     clock[0] += 2
@@ -200,33 +200,33 @@ def test_a_shorter_block_does_not_end_a_longer_one(clock: list[float]) -> None:
 
 def test_what_a_worker_knows_by_itself_is_soon_left_to_its_claims(clock: list[float]) -> None:
     """The ledger clamps what a target asks for by the policy; an hour of one's own must not outlive that."""
-    told = Blocks()
+    told = BlockedDestinations()
     told.learn(lease(1), LATER)
     clock[0] += blocks.MOST_S
     assert not told.stands(lease(2))
 
 
 def test_who_asks_for_it_without_a_time_is_left_to_the_claims(clock: list[float]) -> None:
-    told = Blocks()
+    told = BlockedDestinations()
     assert told.learn(lease(1), Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, 429))
     assert not told.stands(lease(2))
 
 
 @pytest.mark.parametrize("outcome", [DOWN, DELIVERED])
 def test_what_asks_for_nothing_blocks_nothing(clock: list[float], outcome: Outcome) -> None:
-    told = Blocks()
+    told = BlockedDestinations()
     assert not told.learn(lease(1), outcome)
     assert not told.stands(lease(1))
 
 
 def test_without_a_destination_nobody_else_is_meant(clock: list[float]) -> None:
-    told = Blocks()
+    told = BlockedDestinations()
     assert not told.learn(lease(1, ""), LATER)
     assert not told.stands(lease(2, ""))
 
 
 def test_destinations_of_one_account_wait_together(clock: list[float]) -> None:
-    told = Blocks(lambda one: "credential shop" if one.destination in ("a", "b") else one.destination)
+    told = BlockedDestinations(lambda one: "credential shop" if one.destination in ("a", "b") else one.destination)
     told.learn(lease(1, "a"), LATER)
     assert [told.stands(lease(2, name)) for name in "abc"] == [True, True, False]
     assert [told.together(lease(1, "a"), lease(2, name)) for name in "abc"] == [True, True, False]

@@ -175,7 +175,7 @@ def test_a_task_is_enqueued_in_the_callers_transaction(app, box, tmp_path):
             end()
         with pytest.raises(InvalidInput):
             task.using(connection=connection).spec(1)
-    assert [work.payload for work in box.work()] == [{"value": 1}]
+    assert [work.payload for work in box.deliveries()] == [{"value": 1}]
 
 
 def test_stored_arguments_that_no_longer_validate_are_dead_lettered_with_the_field(app, box):
@@ -192,7 +192,7 @@ def test_stored_arguments_that_no_longer_validate_are_dead_lettered_with_the_fie
     jobs = {field: app.enqueue(task.name, payload, key=field) for field, payload in payloads.items()}
     box.drain(may_die=True)
     assert seen == []
-    assert [(letter.category, letter.attempts) for letter in box.dead()] == [("payload_invalid", 1)] * len(jobs)
+    assert [(letter.category, letter.attempts) for letter in box.dead_letters()] == [("payload_invalid", 1)] * len(jobs)
     for field, job in jobs.items():
         history = repr(app.operations.timeline(job.delivery_id))
         assert history.count(field) > 1  # once as the key
@@ -218,7 +218,7 @@ def test_context_parameter_and_direct_calls(app, box):
     outer.enqueue(5)
     box.drain()
     assert seen == [(2, 5)]
-    assert len(box.work()) == 1
+    assert len(box.deliveries()) == 1
 
 
 def test_a_decorated_function_keeps_its_signature(app):

@@ -13,14 +13,14 @@ from redrive.domain.breaker import BreakerRules
 from redrive.domain.delivery import Disposition
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.insight.tuning.advice import advise
-from redrive.insight.tuning.history import History
-from redrive.insight.tuning.recovery import Recovery
+from redrive.insight.tuning.history import RetryHistory
+from redrive.insight.tuning.recovery import RecoveryEstimate
 from redrive.insight.tuning.tradeoff import tradeoffs
-from redrive.ledger.stats.attempt_history import Attempt, Delivery
+from redrive.ledger.stats.attempt_history import HistoryAttempt, HistoryDelivery
 from redrive.simulation.scenario import parse
 from redrive.simulation.tuning import change
 from redrive.simulation.tuning.export import scenario_text
-from redrive.simulation.tuning.finding import Finding
+from redrive.simulation.tuning.finding import TuningFinding
 
 POLICY = Policy(max_attempts=10, jitter="none")
 OUTCOMES = {"+": "delivered", "-": "retryable", "x": "permanent"}
@@ -30,7 +30,7 @@ class Story:
     """Builds a history. In a script, ``-`` is a failure, ``+`` a success and ``x`` a permanent failure."""
 
     def __init__(self, incidents=()):
-        self.history, self.now = History("job", None), 0
+        self.history, self.now = RetryHistory("job", None), 0
         for script in incidents:
             self.incident(script)
 
@@ -38,11 +38,13 @@ class Story:
         at, attempts, version = self.now + wait, [], policy.version
         for number, sign in enumerate(script, 1):
             following = at + policy.delay(number, 0.5)
-            attempts.append(Attempt(0, number, at, 1000, OUTCOMES[sign], "http_5xx", 0, following))
+            attempts.append(HistoryAttempt(0, number, at, 1000, OUTCOMES[sign], "http_5xx", 0, following))
             at = following
         state = Disposition.DEAD if cause else Disposition.DELIVERED if "+" in script else Disposition.WAITING
         self.history.policies[version] = policy
-        self.history.add(Delivery(0, "job", destination, version, self.now, len(script), state, 0, cause), attempts)
+        self.history.add(
+            HistoryDelivery(0, "job", destination, version, self.now, len(script), state, 0, cause), attempts
+        )
 
     def incident(self, script, size=1, **options):
         self.now += HOUR
@@ -53,7 +55,7 @@ class Story:
 
     @property
     def recovery(self):
-        return Recovery(self.history, POLICY)
+        return RecoveryEstimate(self.history, POLICY)
 
 
 def codes(advice):
@@ -132,7 +134,7 @@ def test_the_age_budget_covers_deliveries_that_waited_without_failing():
 @pytest.mark.promise("tune-age-floor")
 @pytest.mark.parametrize(("current", "recommended"), [("2d", HOUR), ("90s", 90 * SECOND)])
 def test_quick_recoveries_do_not_make_deliveries_expire_during_a_restart(current, recommended):
-    recovery = Recovery(Story(["-+"] * 40).history, replace(POLICY, max_age=current))
+    recovery = RecoveryEstimate(Story(["-+"] * 40).history, replace(POLICY, max_age=current))
     assert advise(recovery).recommendation.max_age_us == recommended
 
 
@@ -153,7 +155,7 @@ def test_the_cost_of_each_cap_counts_finished_deliveries():
 def test_a_scenario_separates_outages_from_background_failures():
     story = Story(["--+"] * 10 + ["x"] * 5)
     story.incident("-------+", size=19)
-    finding = Finding(None, story.recovery, advise(story.recovery), None)
+    finding = TuningFinding(None, story.recovery, advise(story.recovery), None)
     scenario = parse(scenario_text(finding, BreakerRules(), None))
     assert (scenario.deliveries, scenario.failures.invalid, scenario.policies) == (50, 0.1, {"current": POLICY})
     assert [(one.at, one.duration) for one in scenario.outages] == [(30 * HOUR, 64 * SECOND)]

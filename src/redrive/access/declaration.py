@@ -8,8 +8,8 @@ Declare an operation once, on its service method::
 The decorator authorizes every call, whichever interface makes it. The API derives the route and its OpenAPI description
 from the signature and docstring, and ``cancel = remote(Sweeps.cancel)`` derives the client's method.
 
-An operation is closed to restricted actors unless it declares a :class:`Partition`. It must then resolve every ID, name
-and filter through :mod:`redrive.access.lookup`.
+An operation is closed to restricted actors unless it declares a :class:`AccessPartition`. It must then resolve every
+ID, name and filter through :mod:`redrive.access.lookup`.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 
-class Partition(enum.IntEnum):
+class AccessPartition(enum.IntEnum):
     """The finest division of the ledger to which an operation can confine itself."""
 
     NONE = 0
@@ -40,8 +40,8 @@ class Partition(enum.IntEnum):
     """Actors that are restricted to some tenants, some event types or both may call it."""
 
 
-BY_TENANT: Final = Partition.TENANT
-BY_EVENT_TYPE: Final = Partition.EVENT_TYPE
+BY_TENANT: Final = AccessPartition.TENANT
+BY_EVENT_TYPE: Final = AccessPartition.EVENT_TYPE
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +76,7 @@ class Operation:
 
     role: Role
     action: str
-    partition: Partition = Partition.NONE
+    partition: AccessPartition = AccessPartition.NONE
     endpoint: Endpoint | None = None
 
     def authorize(self, actor: str | None) -> None:
@@ -97,7 +97,7 @@ class Operation:
 
 
 def operation(
-    role: Role, action: str, partition: Partition = Partition.NONE, endpoint: Endpoint | None = None
+    role: Role, action: str, partition: AccessPartition = AccessPartition.NONE, endpoint: Endpoint | None = None
 ) -> Callable[[Callable[P, R]], Callable[P, R]]:
     """Return a decorator that declares a service method as an operation, and authorizes its ``actor`` argument."""
     declaration = Operation(role, action, partition, endpoint)

@@ -19,14 +19,14 @@ from redrive.domain.identity import from_text
 from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.ledger.limits import gate_names
 from redrive.ledger.queries import timeline
-from redrive.ledger.queries.criteria import NO_DESTINATION, NOWHERE, DeadFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import NO_DESTINATION, NOWHERE, DeadLetterFilter, DeliveryFilter
 from redrive.ledger.statements import sql, steady
 from redrive.ledger.tables import destinations, redrives
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx, int_array
 
-Filters = TypeVar("Filters", DeadFilter, DeliveryFilter)
+Filters = TypeVar("Filters", DeadLetterFilter, DeliveryFilter)
 LISTED: Final = 100
 """Maximum number of tenants, and of event types, that a replay plan records."""
 _BATCH_SIZE: Final = 1000
@@ -152,7 +152,7 @@ def narrow(tx: Tx, actor: str, filters: Filters) -> Filters:
             event_type(actor, name)
     if filters.redrive is not None and not sees_all(actor):
         replay(tx, actor, filters.redrive)
-    if isinstance(filters, DeadFilter) and filters.deliveries and is_confined(actor):
+    if isinstance(filters, DeadLetterFilter) and filters.deliveries and is_confined(actor):
         deliveries(tx, actor, filters.deliveries, filters.tenant)
     patterns = event_types_of(actor) if filters.event_types is None else filters.event_types
     return replace(filters, tenant=tenant, event_types=patterns)

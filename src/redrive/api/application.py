@@ -23,9 +23,9 @@ from redrive.api.authorization import RESTRICT, Caller
 from redrive.api.openapi import openapi
 from redrive.api.quota import Quota
 from redrive.api.requests import from_query
-from redrive.api.responses import Tagged, told
-from redrive.api.router import BELOW, Row, routes
-from redrive.auth.denials import Refusals
+from redrive.api.responses import TaggedResponse, told
+from redrive.api.router import BELOW, ApiRoute, routes
+from redrive.auth.denials import DenialRecorder
 from redrive.auth.resolver import ResolveActor, from_own_page, resolved
 from redrive.config.recovery import with_file_rules
 from redrive.domain.actor import Actor
@@ -76,29 +76,29 @@ class Api:
         self._resolve = resolve_actor
         self._origin = origin
         self._quota = Quota(Rate.parse(rate))
-        self._refusals = Refusals(app)
+        self._refusals = DenialRecorder(app)
         self._most_bytes = most_bytes or max(8 * _MIB, 2 * app.max_payload_bytes)
         self._own: dict[str, Redrive] = {}
         self._token_pool = ThreadPoolExecutor(_TOKEN_THREADS, "redrive-api-tokens")
-        paths: dict[str, dict[str, Row]] = {}
+        paths: dict[str, dict[str, ApiRoute]] = {}
         for row in routes():
             paths.setdefault(row.path, {})[row.method] = row
         named_first = sorted(paths, key=lambda path: [part.startswith("{") for part in path.split("/")])
-        found = [Route(BELOW + path, _Endpoint(self, paths[path])) for path in named_first]
+        found = [Route(BELOW + path, _PathHandler(self, paths[path])) for path in named_first]
         public = [Route(f"{BELOW}/openapi.json", _described), Route(f"{BELOW}/errors/{{code}}", _explained)]
         self._router = Router([*public, *found], redirect_slashes=False, default=_not_found)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         await self._router(scope, receive, send)
 
-    async def answer(self, request: Request, by_method: Mapping[str, Row]) -> Response:
+    async def answer(self, request: Request, by_method: Mapping[str, ApiRoute]) -> Response:
         """Handle a request, converting any exception to an error response."""
         caller: Caller | None = None
         try:
             with self._quota.place():
                 row = by_method.get("GET" if request.method == "HEAD" else request.method)
                 if row is None:
-                    raise errors.NoSuchMethod(f"method not allowed for {request.url.path[:200]}")
+                    raise errors.MethodNotAllowed(f"method not allowed for {request.url.path[:200]}")
                 guest = None if self._resolve is None else await resolved(self._resolve, request)
                 caller = self._caller(
                     request, await self._authenticate(request) if guest is None else _api_actor(guest)
@@ -107,7 +107,7 @@ class Api:
                     self._check_origin(request)
                 row.operation.authorize(caller.actor)  # before the body is read
                 return _success(await self._act(request, row, caller))
-        except errors.NoSuchMethod as exc:
+        except errors.MethodNotAllowed as exc:
             return refused(request, exc, allow=", ".join(sorted(by_method)))
         except Forbidden as exc:
             if caller is not None:
@@ -122,7 +122,7 @@ class Api:
         except Exception as exc:
             number = secrets.token_hex(6)
             _log.exception("request %s: unexpected %s", number, type(exc).__name__)
-            return refused(request, errors.Internal(f"internal error; search the server log for request {number}"))
+            return refused(request, errors.InternalError(f"internal error; search the server log for request {number}"))
 
     def _check_origin(self, request: Request) -> None:
         """Raise :class:`Forbidden` for a cross-site request.
@@ -144,7 +144,9 @@ class Api:
                 param="authorization",
                 hint="create a token: redrive token create --role operator",
             )
-        looking = asyncio.get_running_loop().run_in_executor(self._token_pool, self._app.tokens.actor, secret.strip())
+        looking = asyncio.get_running_loop().run_in_executor(
+            self._token_pool, self._app.tokens.authenticate, secret.strip()
+        )
         return await looking
 
     def _caller(self, request: Request, actor: Actor) -> Caller:
@@ -153,7 +155,7 @@ class Api:
         if app is None or app.ledger is not self._app.ledger:
             if len(self._own) >= 1_000:
                 self._own.clear()
-            app = self._own[str(actor)] = self._app.on_record("api", f"api:{actor}"[:200].rstrip())
+            app = self._own[str(actor)] = self._app.attributed_to("api", f"api:{actor}"[:200].rstrip())
         return Caller(app, actor, request.headers.get("if-match"))
 
     def _audit_denial(self, caller: Caller, doing: str, exc: Forbidden) -> None:
@@ -162,7 +164,7 @@ class Api:
         except RedriveError as failed:
             _log.warning("could not record a denied request in the audit log: %s", failed)
 
-    async def _act(self, request: Request, row: Row, caller: Caller) -> Any:
+    async def _act(self, request: Request, row: ApiRoute, caller: Caller) -> Any:
         given = await self._given(request, row)
         if RESTRICT in given:
             caller.restrict(given.pop(RESTRICT))
@@ -171,7 +173,7 @@ class Api:
             return await row.act(caller, row.fields.read(given, "", caller))
         return await run_in_threadpool(lambda: row.act(caller, row.fields.read(given, "", caller)))
 
-    async def _given(self, request: Request, row: Row) -> dict[str, Any]:
+    async def _given(self, request: Request, row: ApiRoute) -> dict[str, Any]:
         """Merge the path parameters with the query string or JSON body."""
         if row.method == "GET":
             given = from_query(row.fields.shapes, request.query_params.multi_items())
@@ -193,7 +195,9 @@ class Api:
         if not body and empty:
             return {}
         if request.headers.get("content-type", "").partition(";")[0].strip().lower() != "application/json":
-            raise errors.NotJson("the body must be JSON, with Content-Type: application/json", param="content-type")
+            raise errors.UnsupportedMediaType(
+                "the body must be JSON, with Content-Type: application/json", param="content-type"
+            )
         try:
             found = parse_json_bytes(as_utf8(bytes(body)), unique_keys=True)
         except PayloadInvalid as exc:
@@ -211,10 +215,10 @@ def _api_actor(guest: Actor) -> Actor:
     return Actor(guest, guest.role, "api", guest.tenants, guest.event_types).within(guest.selected_tenant)
 
 
-class _Endpoint:
+class _PathHandler:
     """An ASGI application that serves one API path, choosing the route by HTTP method."""
 
-    def __init__(self, api: Api, by_method: Mapping[str, Row]) -> None:
+    def __init__(self, api: Api, by_method: Mapping[str, ApiRoute]) -> None:
         self._api = api
         self._by_method = by_method
 
@@ -225,7 +229,7 @@ class _Endpoint:
 
 def _success(found: Any) -> Response:
     headers = dict(_HEADERS)
-    if isinstance(found, Tagged):
+    if isinstance(found, TaggedResponse):
         headers["etag"] = found.etag
         found = found.value
     return _json(told(found), 200, headers)

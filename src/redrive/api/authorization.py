@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from redrive.access import lookup
-from redrive.api.requests import Kind, Shapes, read_text, says
+from redrive.api.requests import FieldFormat, RequestSchemas, read_text, says
 from redrive.domain.actor import DEFAULT_TENANT, Actor, Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import from_text, to_text
@@ -75,7 +75,7 @@ class _Restriction:
     selected_tenant: str | None = None
 
 
-_RESTRICTION: Final = Shapes().fields(_Restriction)
+_RESTRICTION: Final = RequestSchemas().fields(_Restriction)
 
 
 @contextlib.contextmanager
@@ -104,16 +104,18 @@ def _destination_owner(value: Any, where: str, caller: Caller) -> str:
 
 _NAME: Final = {"type": "string", "minLength": 1, "maxLength": 200}
 Whose = Annotated[
-    str | None, Kind(_NAME, _tenant), says("Filter by tenant. Defaults to all tenants, or to the token's only tenant.")
+    str | None,
+    FieldFormat(_NAME, _tenant),
+    says("Filter by tenant. Defaults to all tenants, or to the token's only tenant."),
 ]
 Owner = Annotated[
     str,
-    Kind(_NAME, _owner, lambda caller: _owner(None, "tenant", caller)),
+    FieldFormat(_NAME, _owner, lambda caller: _owner(None, "tenant", caller)),
     says("Owning tenant. Defaults to the token's only tenant, or else to `default`."),
 ]
 DestinationOwner = Annotated[
     str,
-    Kind(_NAME, _destination_owner, lambda caller: DEFAULT_TENANT),
+    FieldFormat(_NAME, _destination_owner, lambda caller: DEFAULT_TENANT),
     says(
         "Tenant that owns the destination. Without it, a name belongs to the tenant `default`. For a token with one "
         "tenant, `default` means that tenant."
@@ -126,7 +128,7 @@ def _event_type(value: Any, where: str, caller: Caller) -> str:
         return lookup.event_type(caller.actor, read_text(value, where, caller))
 
 
-EventType = Annotated[str, Kind({"type": "string"}, _event_type)]
+EventType = Annotated[str, FieldFormat({"type": "string"}, _event_type)]
 
 
 def _job_destination(value: Any, where: str, caller: Caller) -> str:
@@ -140,10 +142,10 @@ def _job_destination(value: Any, where: str, caller: Caller) -> str:
     return text
 
 
-Towards = Annotated[str, Kind({"type": "string"}, _job_destination)]
+Towards = Annotated[str, FieldFormat({"type": "string"}, _job_destination)]
 
 
-def _id(prefix: str) -> Kind:
+def _id(prefix: str) -> FieldFormat:
     """Build the parser of an ID with this prefix."""
 
     def read(value: Any, where: str, caller: Caller) -> str:
@@ -153,7 +155,7 @@ def _id(prefix: str) -> Kind:
         except InvalidInput as exc:
             raise InvalidInput(f"{where}: {exc.message}", param=where) from None
 
-    return Kind({"type": "string", "pattern": f"^{prefix}_[0-9A-Za-z]{{26}}$"}, read)
+    return FieldFormat({"type": "string", "pattern": f"^{prefix}_[0-9A-Za-z]{{26}}$"}, read)
 
 
 DeliveryId = Annotated[str, _id("dlv"), says("Delivery ID.")]
@@ -168,7 +170,7 @@ def _destination(value: Any, where: str, caller: Caller) -> Any:
 
 DestinationName = Annotated[
     str,
-    Kind({"type": "string"}, _destination),
+    FieldFormat({"type": "string"}, _destination),
     says("Destination ID, or `name:` followed by the destination's name."),
 ]
 
@@ -199,5 +201,5 @@ def _gate(value: Any, where: str, caller: Caller) -> Gate:
     return Gate(kind, check_label(name, f"{where}.name"))
 
 
-AnyGate = Annotated[Gate, Kind(_GATE, _gate), says("Scope of the limit.")]
-OwnGate = Annotated[Gate, Kind(_GATE, _gate), says("Scope of the pause.")]
+AnyGate = Annotated[Gate, FieldFormat(_GATE, _gate), says("Scope of the limit.")]
+OwnGate = Annotated[Gate, FieldFormat(_GATE, _gate), says("Scope of the pause.")]

@@ -18,9 +18,9 @@ from redrive.api.authorization import Caller, DeliveryId, DestinationName, Desti
 from redrive.api.descriptions import wording
 from redrive.api.errors import once
 from redrive.api.requests import says
-from redrive.api.responses import Listed
-from redrive.api.route import Row, serve
-from redrive.api.routes.pagination import Nothing, Paged, Reason, WhyNot, page_of
+from redrive.api.responses import PageResponse
+from redrive.api.route import ApiRoute, serve
+from redrive.api.routes.pagination import EmptyRequest, PageParams, Reason, WhyNot, page_of
 from redrive.api.routes.redrives import Pace
 from redrive.api.routes.work import Time
 from redrive.cleanup.sweeps import Sweeps
@@ -36,7 +36,7 @@ from redrive.operations.naming import Naming
 from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing
 from redrive.recovery.bulk import Bulk
-from redrive.recovery.dead_letters import Letters
+from redrive.recovery.dead_letters import DeadLetters
 from redrive.recovery.plans import Plans
 from redrive.recovery.releases import Releases
 from redrive.scheduling.schedules import Schedules
@@ -48,7 +48,7 @@ SERVICES: Final[Mapping[str, type]] = {
     "destinations": Destinations,
     "history": History,
     "insight": Insight,
-    "letters": Letters,
+    "dead_letters": DeadLetters,
     "limits": Limits,
     "operations": Operations,
     "operations.naming": Naming,
@@ -63,7 +63,7 @@ _PLACEHOLDERS: Final[Mapping[str, Any]] = {"delivery": DeliveryId, "destination"
 _BY_TYPE: Final[Mapping[Any, Any]] = {Rate: Pace, Rate | None: Pace | None}
 
 
-def derived_routes() -> Iterator[Row]:
+def derived_routes() -> Iterator[ApiRoute]:
     """Yield a route for each service method that declares an endpoint."""
     for attribute, service in SERVICES.items():
         for method in operations_of(service):
@@ -118,7 +118,7 @@ def _request_type(method: Callable[..., Any], endpoint: Endpoint) -> type:
             if parameter.name in descriptions:
                 hint = Annotated[hint, says(descriptions[parameter.name])]
         specs.append((name, hint, field(default=default)))
-    base = Nothing if endpoint.page_key is None else Paged
+    base = EmptyRequest if endpoint.page_key is None else PageParams
     return make_dataclass(endpoint.name, specs, bases=(base,), frozen=True, kw_only=True)
 
 
@@ -135,7 +135,7 @@ def _response_type(hint: Any, endpoint: Endpoint) -> Any:
         text = wording(schema) or f"The response of {endpoint.name}."
         return make_dataclass(schema, [(name, hint)], namespace={"__doc__": text})
     origin = get_origin(hint)
-    return Listed[get_args(hint)[0]] if origin in (Sequence, list) else None  # type: ignore[misc]
+    return PageResponse[get_args(hint)[0]] if origin in (Sequence, list) else None  # type: ignore[misc]
 
 
 def _description(method: Callable[..., Any]) -> str:

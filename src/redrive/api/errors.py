@@ -39,21 +39,21 @@ class BadRequest(InvalidInput):
     http_status = 400
 
 
-class NotJson(InvalidInput):
+class UnsupportedMediaType(InvalidInput):
     """The request body must be sent with Content-Type: application/json."""
 
     code = "not_json"
     http_status = 415
 
 
-class NoSuchMethod(InvalidInput):
+class MethodNotAllowed(InvalidInput):
     """The path does not support this HTTP method. The Allow header lists the supported methods."""
 
     code = "no_such_method"
     http_status = 405
 
 
-class Changed(Conflict):
+class PreconditionFailed(Conflict):
     """The resource no longer matches If-Match, so the update was rejected. Fetch the resource and try again."""
 
     code = "changed"
@@ -79,7 +79,7 @@ class Overloaded(RedriveError):
     retry_after_s: float = 1.0
 
 
-class Internal(RedriveError):
+class InternalError(RedriveError):
     """An unexpected error occurred in redrive. The server log has a traceback under the request ID in the message."""
 
     code = "internal"

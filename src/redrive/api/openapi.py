@@ -8,9 +8,9 @@ from typing import Any, Final
 
 from redrive.api import errors
 from redrive.api.descriptions import describe, describe_field
-from redrive.api.requests import Shapes, schema_of
-from redrive.api.responses import Answers
-from redrive.api.router import BELOW, Row, routes
+from redrive.api.requests import RequestSchemas, schema_of
+from redrive.api.responses import ResponseSchemas
+from redrive.api.router import BELOW, ApiRoute, routes
 
 _WIDTH: Final = 140
 _ABOUT: Final = """Publish webhook events, enqueue jobs, replay dead letters and operate redrive over HTTP.
@@ -24,7 +24,7 @@ a replay of dead letters."""
 
 def openapi(root: str = "") -> dict[str, Any]:
     """Build the OpenAPI document for an API mounted at ``root``."""
-    shapes, answers = Shapes(), Answers()
+    shapes, answers = RequestSchemas(), ResponseSchemas()
     paths: dict[str, dict[str, Any]] = {}
     for row in routes():
         paths.setdefault(row.path, {})[row.method.lower()] = _operation(row, shapes, answers)
@@ -44,7 +44,7 @@ def openapi(root: str = "") -> dict[str, Any]:
     }
 
 
-def _operation(row: Row, shapes: Shapes, answers: Answers) -> dict[str, Any]:
+def _operation(row: ApiRoute, shapes: RequestSchemas, answers: ResponseSchemas) -> dict[str, Any]:
     found = shapes.fields(row.hints["given"])
     parameters = []
     body_fields = {}

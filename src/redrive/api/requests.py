@@ -25,7 +25,7 @@ _WHOLE: Final = re.compile("-?[0-9]{1,18}")
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Kind:
+class FieldFormat:
     """A custom parser and schema for a field, used as ``Annotated[int, Kind(...)]``.
 
     ``absent`` computes a default from the caller.
@@ -37,19 +37,19 @@ class Kind:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Says:
+class FieldDoc:
     """A field's description and JSON Schema constraints."""
 
     text: str
     bounds: Mapping[str, Any]
 
 
-def says(text: str, **bounds: int | str) -> Says:
+def says(text: str, **bounds: int | str) -> FieldDoc:
     """Describe and constrain a field: ``Annotated[int, says("Page size.", minimum=1, maximum=1000)]``."""
-    return Says(text, bounds)
+    return FieldDoc(text, bounds)
 
 
-class Shape(NamedTuple):
+class FieldParser(NamedTuple):
     """The parser and JSON Schema compiled from an annotation."""
 
     read: Read
@@ -71,21 +71,21 @@ class Shape(NamedTuple):
         return {"anyOf": [inner, {"type": "null"}], **outer}
 
 
-class Fields(NamedTuple):
+class ObjectParser(NamedTuple):
     """The parser, field shapes and required fields compiled from a dataclass."""
 
     read: Read
-    shapes: Mapping[str, Shape]
+    shapes: Mapping[str, FieldParser]
     required: tuple[str, ...]
 
 
-class Shapes:
+class RequestSchemas:
     """A compiler of request annotations. It collects the schemas of nested dataclasses in ``named``."""
 
     def __init__(self) -> None:
         self.named: dict[str, dict[str, Any]] = {}
 
-    def of(self, hint: Any) -> Shape:
+    def of(self, hint: Any) -> FieldParser:
         """Compile an annotation. Raises TypeError for an unsupported type."""
         origin, inside = get_origin(hint), get_args(hint)
         if origin is Annotated:
@@ -103,7 +103,7 @@ class Shapes:
             raise TypeError(f"unsupported request field type: {hint}")
         return _SIMPLE[hint]
 
-    def fields(self, kind: type[T]) -> Fields:
+    def fields(self, kind: type[T]) -> ObjectParser:
         """Compile a dataclass into a parser for JSON objects."""
         hints = get_type_hints(kind, include_extras=True)
         known = {
@@ -140,22 +140,22 @@ class Shapes:
                     given[name] = make(caller)
             return kind(**given)
 
-        return Fields(read, known, required)
+        return ObjectParser(read, known, required)
 
-    def _annotated(self, hint: Any, *extra: Any) -> Shape:
-        kind = next((one for one in extra if isinstance(one, Kind)), None)
-        said = next((one for one in reversed(extra) if isinstance(one, Says)), None)  # the outermost
+    def _annotated(self, hint: Any, *extra: Any) -> FieldParser:
+        kind = next((one for one in extra if isinstance(one, FieldFormat)), None)
+        said = next((one for one in reversed(extra) if isinstance(one, FieldDoc)), None)  # the outermost
         if kind is None:
             found = self.of(hint)
         else:
             null = type(None) in get_args(hint)
-            found = Shape(kind.read, dict(kind.schema), null, kind.absent)
+            found = FieldParser(kind.read, dict(kind.schema), null, kind.absent)
         if said is None:
             return found
         schema = {**found.schema, "description": said.text, **said.bounds}
         return found._replace(schema=schema, read=_bounded(found.read, said.bounds) if said.bounds else found.read)
 
-    def _array(self, hint: Any, length: int | None) -> Shape:
+    def _array(self, hint: Any, length: int | None) -> FieldParser:
         """Compile a homogeneous array, optionally of a fixed length."""
         inner = self.of(hint)
         bounds = {"maxItems": _MOST} if length is None else {"minItems": length, "maxItems": length}
@@ -166,16 +166,16 @@ class Shapes:
             return tuple([inner.read(item, f"{where}[{index}]", caller) for index, item in enumerate(value)])
 
         schema = {"type": "array", "items": inner.nullable, **bounds}
-        return Shape(_bounded(read, bounds), schema)
+        return FieldParser(_bounded(read, bounds), schema)
 
-    def _object(self, kind: type) -> Shape:
+    def _object(self, kind: type) -> FieldParser:
         found = self.fields(kind)
         self.named[kind.__name__] = schema_of(found.shapes, found.required, (kind.__doc__ or "").partition("\n")[0])
         reference = {"$ref": f"#/components/schemas/{kind.__name__}"}
-        return Shape(found.read, reference)
+        return FieldParser(found.read, reference)
 
 
-def schema_of(shapes: Mapping[str, Shape], required: Sequence[str], text: str = "") -> dict[str, Any]:
+def schema_of(shapes: Mapping[str, FieldParser], required: Sequence[str], text: str = "") -> dict[str, Any]:
     """Build the JSON Schema of an object that allows only these fields."""
     said = {"description": text} if text else {}
     needs = {"required": list(required)} if required else {}
@@ -183,7 +183,7 @@ def schema_of(shapes: Mapping[str, Shape], required: Sequence[str], text: str = 
     return {"type": "object", **said, "properties": properties, **needs, "additionalProperties": False}
 
 
-def from_query(shapes: Mapping[str, Shape], pairs: Sequence[tuple[str, str]]) -> dict[str, Any]:
+def from_query(shapes: Mapping[str, FieldParser], pairs: Sequence[tuple[str, str]]) -> dict[str, Any]:
     """Convert query parameters to JSON types. A value that cannot be converted stays a string and fails validation."""
     found: dict[str, Any] = {}
     for name, text in pairs:
@@ -204,7 +204,7 @@ def from_query(shapes: Mapping[str, Shape], pairs: Sequence[tuple[str, str]]) ->
 # Value parsers
 
 
-def one_of(words: Mapping[str, Any]) -> Shape:
+def one_of(words: Mapping[str, Any]) -> FieldParser:
     """Build a shape that accepts the keys of ``words`` and returns the corresponding values."""
 
     def read(value: Any, where: str, caller: Any) -> Any:
@@ -212,7 +212,7 @@ def one_of(words: Mapping[str, Any]) -> Shape:
             raise InvalidInput(f"{where} must be one of: {', '.join(words)}", param=where)
         return words[value]
 
-    return Shape(read, {"type": "string", "enum": list(words)})
+    return FieldParser(read, {"type": "string", "enum": list(words)})
 
 
 def read_text(value: Any, where: str, caller: Any) -> str:
@@ -256,25 +256,25 @@ def _instant(value: Any, where: str, caller: Any) -> datetime:
     return read_instant(read_text(value, where, caller), where)
 
 
-_SIMPLE: Final[Mapping[Any, Shape]] = {
-    str: Shape(read_text, {"type": "string"}),
-    int: Shape(_integer, {"type": "integer"}),
-    float: Shape(_number, {"type": "number"}),
-    bool: Shape(_boolean, {"type": "boolean"}),
-    datetime: Shape(_instant, {"type": "string", "format": "date-time"}),
-    dict[str, Any]: Shape(_object, {"type": "object"}),
-    Any: Shape(_anything, {}),
+_SIMPLE: Final[Mapping[Any, FieldParser]] = {
+    str: FieldParser(read_text, {"type": "string"}),
+    int: FieldParser(_integer, {"type": "integer"}),
+    float: FieldParser(_number, {"type": "number"}),
+    bool: FieldParser(_boolean, {"type": "boolean"}),
+    datetime: FieldParser(_instant, {"type": "string", "format": "date-time"}),
+    dict[str, Any]: FieldParser(_object, {"type": "object"}),
+    Any: FieldParser(_anything, {}),
 }
 
 
-def _with_default(found: Shape, default: Any) -> Shape:
+def _with_default(found: FieldParser, default: Any) -> FieldParser:
     """Add a boolean, integer or string default to the shape's schema."""
     if not isinstance(default, bool | int | str) or "type" not in found.schema:
         return found
     return found._replace(schema={**found.schema, "default": default})
 
 
-def _or_null(found: Shape) -> Shape:
+def _or_null(found: FieldParser) -> FieldParser:
     def read(value: Any, where: str, caller: Any) -> Any:
         return None if value is None else found.read(value, where, caller)
 

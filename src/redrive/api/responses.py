@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class Listed(Generic[T]):
+class PageResponse(Generic[T]):
     """A page of results. Pass ``next`` as ``after`` for the next page; it is None on the last page."""
 
     items: Sequence[T]
@@ -32,7 +32,7 @@ class Listed(Generic[T]):
 
 
 @dataclass(frozen=True, slots=True)
-class Tagged(Generic[T]):
+class TaggedResponse(Generic[T]):
     """A response value with an ETag for conditional updates."""
 
     value: T
@@ -67,7 +67,7 @@ def _names(kind: type[DataclassInstance]) -> tuple[str, ...]:
     return tuple(each.name for each in fields(kind))
 
 
-class Answers:
+class ResponseSchemas:
     """A builder of response schemas. It collects the schema of each record in ``named``."""
 
     def __init__(self) -> None:
@@ -79,9 +79,9 @@ class Answers:
         origin, inside = get_origin(hint), get_args(hint)
         if origin in (Union, types.UnionType):
             return {"anyOf": [self.of(part, name) for part in inside]}
-        if origin is Tagged:
+        if origin is TaggedResponse:
             return self.of(inside[0])
-        if origin is Listed:
+        if origin is PageResponse:
             return schemas.fields({"items": schemas.many(self.of(inside[0])), "next": schemas.MAYBE})
         if isinstance(origin, type) and issubclass(origin, Sequence):
             if origin is tuple and inside[-1] is not Ellipsis:
@@ -99,7 +99,7 @@ class Answers:
 
     def _record(self, kind: type) -> dict[str, Any]:
         if kind not in self._names:
-            called = self._names[kind] = schemas.CALLED.get(kind, kind.__name__.removesuffix("View"))
+            called = self._names[kind] = schemas.CALLED.get(kind.__name__, kind.__name__.removesuffix("View"))
             assert called not in self.named, f"two records are called {called}"
             self.named[called] = {}  # placeholder for recursive records
             written = schemas.WRITTEN.get(kind)

@@ -8,12 +8,12 @@ from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import Any, get_type_hints
 
-from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, Operation, Partition, declaration_of
-from redrive.api.requests import Fields, Shapes
+from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, AccessPartition, Operation, declaration_of
+from redrive.api.requests import ObjectParser, RequestSchemas
 from redrive.domain.actor import Role
 
 
-class Row:
+class ApiRoute:
     """A route, its view function and the access that it requires. Create one with :func:`serve` if you can.
 
     The view function receives the :class:`~redrive.api.authorization.Caller` and a dataclass. The dataclass is filled
@@ -40,7 +40,7 @@ class Row:
         self.method = method
         self.path = path
         self.act = act
-        partition = BY_EVENT_TYPE if by_events else BY_TENANT if by_tenants else Partition.NONE
+        partition = BY_EVENT_TYPE if by_events else BY_TENANT if by_tenants else AccessPartition.NONE
         self.operation = Operation(role, "use this endpoint", partition)
         self.edits = edits
 
@@ -85,14 +85,16 @@ class Row:
         return get_type_hints(self.act)
 
     @cached_property
-    def fields(self) -> Fields:
+    def fields(self) -> ObjectParser:
         """The compiled request fields."""
-        return Shapes().fields(self.hints["given"])
+        return RequestSchemas().fields(self.hints["given"])
 
 
-def serve(method: str, path: str, view: Callable[..., Any], calls: Callable[..., Any], *, edits: bool = False) -> Row:
+def serve(
+    method: str, path: str, view: Callable[..., Any], calls: Callable[..., Any], *, edits: bool = False
+) -> ApiRoute:
     """Create a route that requires the same access as the service method that its view ``calls``."""
     operation = declaration_of(calls)
-    row = Row(method, path, view, operation.role, edits=edits)
+    row = ApiRoute(method, path, view, operation.role, edits=edits)
     row.operation = operation
     return row

@@ -6,7 +6,7 @@ from functools import cache
 from typing import Final
 
 from redrive.api.derived import derived_routes
-from redrive.api.route import Row as Row
+from redrive.api.route import ApiRoute as ApiRoute
 from redrive.api.routes import bulk, deliveries, destinations, fleet, gates, redrives, resends, schedules, work
 from redrive.api.routes import dead_letters as letters
 
@@ -15,7 +15,7 @@ BELOW: Final = "/api/v1"
 
 
 @cache
-def routes() -> tuple[Row, ...]:
+def routes() -> tuple[ApiRoute, ...]:
     """Return the hand-written routes, followed by those derived from service methods."""
     modules = (work, deliveries, bulk, letters, redrives, resends, destinations, gates, schedules, fleet)
     return (*(row for module in modules for row in module.ROUTES), *derived_routes())

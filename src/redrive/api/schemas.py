@@ -6,16 +6,14 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from redrive.api.settings import shapes
-from redrive.cleanup.sweeps import Due
 from redrive.doctor.diagnosis import Diagnosis
 from redrive.ledger.records import DeadLetterView, PauseView
 from redrive.ledger.tables.audit import AuditEntry
 from redrive.ledger.tables.redrives import RedriveView
-from redrive.operations.audit_descriptions import Change
-from redrive.recovery.preview import Survey
-from redrive.recovery.releases import Reason as Why
+from redrive.operations.audit_descriptions import AuditChange
+from redrive.recovery.preview import PlanPreview
 from redrive.webhooks.destinations import Destination
-from redrive.webhooks.probe import Tried
+from redrive.webhooks.probe import ProbeResult
 
 Of = Callable[[Any], dict[str, Any]]
 """Function that returns the schema of an annotation."""
@@ -26,8 +24,41 @@ TIME: Final = {"type": "string", "format": "date-time"}
 MAYBE: Final = {"type": ["string", "null"]}
 DIGEST: Final = {"type": "string", "description": "Hash of the selected deliveries and of which may have taken effect."}
 
-CALLED: Final[Mapping[type, str]] = {Why: "RedriveReason", Due: "SweepDue"}
-"""Schema names for classes whose own names would collide."""
+CALLED: Final[Mapping[str, str]] = {
+    "AuditChange": "Change",
+    "BlockedScopeResponse": "ClosedGate",
+    "ClearLimitResponse": "Cleared",
+    "CorrectionResponse": "Corrected",
+    "DeadLetterCount": "DeadCount",
+    "DestinationToggleResponse": "Switched",
+    "DiscardPreviewResponse": "Chosen",
+    "DiscardResponse": "Closed",
+    "FleetStatistics": "Figures",
+    "InDoubtResponse": "InDoubt",
+    "LimitResponse": "LimitedGate",
+    "LimitStatistics": "GateFigure",
+    "OverviewResponse": "Situation",
+    "PlanDiff": "Difference",
+    "PlanPreview": "Survey",
+    "PolicyFinding": "Finding",
+    "PreflightResult": "Evidence",
+    "PreviewGroup": "Group",
+    "ProbeResult": "Tried",
+    "ReceiptVerification": "Proof",
+    "RemovalImpact": "Removal",
+    "RemoveSchemaResponse": "Unchecked",
+    "ReplayItem": "Item",
+    "ReplayLimit": "Ceiling",
+    "ReplayReasonCount": "RedriveReason",
+    "RetentionResponse": "Kept",
+    "StateCount": "Stands",
+    "StateReason": "Reason",
+    "StatusExplanation": "Because",
+    "TenantBacklog": "SweepDue",
+    "TenantStatistics": "TenantFigure",
+    "UnclaimedWork": "Unclaimed",
+}
+"""Released schema names, by the name of the class that they describe."""
 HIDDEN: Final[Mapping[type, str]] = {DeadLetterView: "number", PauseView: "number"}
 """Ledger-wide sequence numbers, which responses omit."""
 DIFFERENT: Final[Mapping[type, Mapping[str, Any]]] = {
@@ -38,7 +69,7 @@ DIFFERENT: Final[Mapping[type, Mapping[str, Any]]] = {
         "under_way": COUNT,
         "to_go": COUNT,
     },
-    Survey: {"letters": None, "died": None, "digest": DIGEST, "selected": COUNT, "in_doubt": COUNT},
+    PlanPreview: {"letters": None, "died": None, "digest": DIGEST, "selected": COUNT, "in_doubt": COUNT},
     **{kind: {name: None} for kind, name in HIDDEN.items()},
 }
 """Overrides of a record's properties. None removes the property."""
@@ -92,7 +123,7 @@ def _change(of: Of) -> dict[str, Any]:
 
 WRITTEN: Final[Mapping[type, Callable[[Of], dict[str, Any]]]] = {
     Destination: _destination,
-    Tried: _tried,
+    ProbeResult: _tried,
     Diagnosis: _diagnosis,
-    Change: _change,
+    AuditChange: _change,
 }

@@ -10,12 +10,12 @@ from functools import cache
 from typing import Annotated, Any, Final, get_type_hints
 
 from redrive.api.authorization import Caller
-from redrive.api.requests import Kind, Shape, Shapes, says
+from redrive.api.requests import FieldFormat, FieldParser, RequestSchemas, says
 from redrive.domain.policy import Policy
 from redrive.errors import ConfigError, Forbidden, InvalidInput
 from redrive.webhooks.settings import DestinationSettings
 
-_POLICY: Final = Shape(
+_POLICY: Final = FieldParser(
     lambda value, where, caller: value,
     {
         "type": "object",
@@ -26,15 +26,15 @@ _POLICY: Final = Shape(
 
 
 @cache
-def shapes() -> Mapping[str, Shape]:
+def shapes() -> Mapping[str, FieldParser]:
     """Return the parser and schema of each destination setting."""
     hints = get_type_hints(DestinationSettings)
     known = {name: hint for name, hint in hints.items() if name in {each.name for each in fields(DestinationSettings)}}
-    made = Shapes()
+    made = RequestSchemas()
     return {name: _POLICY if name == "policy" else _plain(made, hint) for name, hint in known.items()}
 
 
-def _plain(made: Shapes, hint: Any) -> Shape:
+def _plain(made: RequestSchemas, hint: Any) -> FieldParser:
     """Compile an annotation with its nested schemas inlined."""
     shape = made.of(hint)
     named = {f"#/components/schemas/{name}": schema for name, schema in made.named.items()}
@@ -71,7 +71,7 @@ def _schema() -> dict[str, Any]:
 
 Settings = Annotated[
     dict[str, Any],
-    Kind(_schema(), _read),
+    FieldFormat(_schema(), _read),
     says("Settings to change. Omitted settings are kept, null restores the default, and lists are replaced."),
 ]
 

@@ -19,7 +19,7 @@ class _Audited(Protocol):
     def audit(self) -> Audit: ...
 
 
-class Refusals:
+class DenialRecorder:
     """A thread-safe recorder of denied requests for the API or the console.
 
     Writes at most ``most`` entries per actor per minute; the next entry reports how many were suppressed. With

@@ -145,7 +145,7 @@ class Tokens:
 
         return self._ledger.transact_sync(write, "operator")
 
-    def link(self, name: str, role: Role) -> str:
+    def create_sign_in_link(self, name: str, role: Role) -> str:
         """Return the secret for a single-use link that signs in ``name`` with ``role`` and expires in one hour.
 
         This checks no permissions. Use it only for callers with direct database access.
@@ -192,7 +192,7 @@ class Tokens:
 
         self._ledger.transact_sync(write, "operator")
 
-    def actor(self, secret: str, *, source: str = "api") -> Actor:
+    def authenticate(self, secret: str, *, source: str = "api") -> Actor:
         """Authenticate a secret and return its user.
 
         Args:

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, Protocol
 
-from redrive.bridge.message import Message
+from redrive.bridge.message import QueueMessage
 from redrive.domain.outcome import Category, Outcome
 from redrive.errors import RedriveError
 
@@ -46,16 +46,16 @@ class Hazard(NamedTuple):
     advice: str
 
 
-class Outgoing(NamedTuple):
+class OutgoingMessage(NamedTuple):
     """A message to publish, with the public ID and the generation of its delivery."""
 
-    message: Message
+    message: QueueMessage
     id: str
     generation: int = 0
 
 
 @dataclass(frozen=True, slots=True)
-class Received:
+class ReceivedMessage:
     """A message that stays in the broker until it is acknowledged.
 
     Attributes:
@@ -66,14 +66,14 @@ class Received:
         attributes: Broker metadata that is not part of the message, such as SQS system attributes.
     """
 
-    message: Message
+    message: QueueMessage
     id: str | None
     redelivered: bool = False
     receipt: Any = field(default=None, repr=False)
     attributes: Mapping[str, Any] = field(default_factory=dict)
 
 
-class Depth(NamedTuple):
+class QueueDepth(NamedTuple):
     """Messages waiting in a queue and in its dead-letter queue. None where there is no such queue."""
 
     ready: int | None
@@ -86,26 +86,26 @@ class Broker(Protocol):
     Methods raise :class:`BrokerError` unless stated otherwise.
     """
 
-    async def publish(self, batch: Sequence[Outgoing]) -> list[Outcome]:
+    async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
         """Publish messages without retrying, and return an outcome for each. Broker failures are outcomes too.
 
         A message with an ``origin`` returns to that queue only.
         """
         ...
 
-    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[Received]:
+    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[ReceivedMessage]:
         """Return up to ``limit`` messages from the queue or its dead-letter queue, or none after ``wait_s`` seconds."""
         ...
 
-    async def ack(self, batch: Sequence[Received]) -> None:
+    async def ack(self, batch: Sequence[ReceivedMessage]) -> None:
         """Acknowledge messages. Never raises: after a failure the broker redelivers them."""
         ...
 
-    async def reject(self, batch: Sequence[Received]) -> None:
+    async def reject(self, batch: Sequence[ReceivedMessage]) -> None:
         """Move messages to the dead-letter queue. Never raises: after a failure the broker redelivers them."""
         ...
 
-    async def depth(self) -> Depth:
+    async def depth(self) -> QueueDepth:
         """Count the waiting messages without reading any."""
         ...
 

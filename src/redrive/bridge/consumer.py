@@ -10,15 +10,15 @@ from typing import Final
 
 from redrive import tracing
 from redrive.bridge.backpressure import backpressure
-from redrive.bridge.broker import Broker, Received
+from redrive.bridge.broker import Broker, ReceivedMessage
 from redrive.bridge.settings import QueueSettings
-from redrive.domain.delivery import Decided, NewDelivery
+from redrive.domain.delivery import AcceptResult, NewDelivery
 from redrive.domain.identity import to_text
 from redrive.domain.ports import Handler
 from redrive.errors import InvalidInput
-from redrive.ledger.base import Accept, Ledger
+from redrive.ledger.base import EnqueueRequest, Ledger
 from redrive.ledger.limits.admission import ENGINES_PATH
-from redrive.worker.failures import Failures
+from redrive.worker.failures import FailureStreak
 from redrive.worker.registration import unless
 
 _BATCH: Final = 500
@@ -48,7 +48,7 @@ class Consumer:
         ledger: Ledger,
         handler: Handler,
         *,
-        prepare: Callable[[Received], NewDelivery],
+        prepare: Callable[[ReceivedMessage], NewDelivery],
         stopping: asyncio.Event,
         wait_s: float,
         random: Callable[[], float],
@@ -60,8 +60,8 @@ class Consumer:
         self._prepare = prepare
         self._stopping = stopping
         self._wait_s = wait_s
-        self._failures = Failures(f"consuming queue {queue.name}", random)
-        self._uncommitted: list[tuple[Received, NewDelivery]] = []
+        self._failures = FailureStreak(f"consuming queue {queue.name}", random)
+        self._uncommitted: list[tuple[ReceivedMessage, NewDelivery]] = []
         """Kept across ledger failures. Returning them would use up the broker's delivery limit."""
         self._unblocked_at = time.monotonic()
         self.lock = asyncio.Lock()
@@ -120,12 +120,12 @@ class Consumer:
         """Enqueue and acknowledge the batch. A key conflict rolls it back, leaving the other messages uncommitted."""
         batch, begun = self._uncommitted, time.time_ns()
         # Queue depth limits do not apply on this path, because one full tenant would block the whole queue.
-        order = Accept(ENGINES_PATH, f"queue:{self._queue.name}", [delivery for _, delivery in batch])
+        order = EnqueueRequest(ENGINES_PATH, f"queue:{self._queue.name}", [delivery for _, delivery in batch])
         results = await self._ledger.take_async(order, {})
         self.found = True
         conflicts, others = [], []
         for (received, delivery), result in zip(batch, results, strict=True):
-            if result.decided is Decided.CONFLICT:
+            if result.decided is AcceptResult.CONFLICT:
                 reason = f"{to_text('dlv', delivery.delivery_id)} has the same key and a different payload"
                 conflicts.append((received, reason))
             else:
@@ -139,7 +139,7 @@ class Consumer:
         if tracing.active is not None:
             tracing.active.accepted([(self._handler.name, result) for result in results], begun)
 
-    async def _reject(self, poison: list[tuple[Received, str]]) -> None:
+    async def _reject(self, poison: list[tuple[ReceivedMessage, str]]) -> None:
         queue = self._queue
         for received, reason in poison:
             _log.warning("queue %s: moving a message (ID %r) to %s: %s", queue.name, received.id, queue.dead, reason)

@@ -11,11 +11,11 @@ from typing import Final
 
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.backpressure import backpressure
-from redrive.bridge.broker import BrokerError, Depth, Hazard, QueueMissing, StartUndecided
+from redrive.bridge.broker import BrokerError, Hazard, QueueDepth, QueueMissing, StartUndecided
 from redrive.bridge.settings import QueueSettings
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
-from redrive.ledger.checks import Finding, failed, ok, warning
+from redrive.ledger.checks import CheckResult, failed, ok, warning
 from redrive.ledger.records import Record
 from redrive.ledger.stats import fleet
 from redrive.ledger.tables import foreign_letters
@@ -72,7 +72,7 @@ def statuses(ledger: Ledger, queues: Collection[QueueSettings]) -> list[QueueSta
     return ledger.read_sync(lambda tx: [_with_consumer(tx, now, queue, _with_import(tx, one)) for queue, one in found])
 
 
-def check(queues: Collection[QueueSettings], handlers: Collection[str] | None) -> Iterator[Finding]:
+def check(queues: Collection[QueueSettings], handlers: Collection[str] | None) -> Iterator[CheckResult]:
     """Check each queue's broker and settings. ``handlers`` is None if no application is configured."""
     for queue, status in zip(queues, _probe_all(queues), strict=True):
         name = f"queue {queue.name}"
@@ -127,7 +127,7 @@ def _probe(queue: QueueSettings, timeout_s: float) -> QueueStatus:
     return status
 
 
-async def _depth(queue: QueueSettings) -> Depth:
+async def _depth(queue: QueueSettings) -> QueueDepth:
     broker = open_broker(queue)
     try:
         return await asyncio.wait_for(broker.depth(), queue.timeout)

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from redrive.bridge.broker import Received
-from redrive.bridge.message import ID_HEADER, Message, Typed
+from redrive.bridge.broker import ReceivedMessage
+from redrive.bridge.message import ID_HEADER, QueueMessage, TypedHeader
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.payload import parse_json_bytes
 from redrive.errors import InvalidInput, PayloadTooLarge
 
 
-class Incoming(NamedTuple):
+class IncomingJob(NamedTuple):
     """The job that a message describes."""
 
     payload: object
@@ -20,7 +20,7 @@ class Incoming(NamedTuple):
     tenant: str
 
 
-def read_job(queue: QueueSettings, received: Received, max_bytes: int) -> Incoming:
+def read_job(queue: QueueSettings, received: ReceivedMessage, max_bytes: int) -> IncomingJob:
     """Decode a message. Raises :class:`InvalidInput`, without quoting any value, if it cannot become a job."""
     message = received.message
     if len(message.body) > max_bytes:
@@ -29,10 +29,10 @@ def read_job(queue: QueueSettings, received: Received, max_bytes: int) -> Incomi
     tenant = "default" if queue.tenant is None else _field(queue.tenant, message, payload)
     if tenant is None:
         raise InvalidInput(f"the tenant is missing: there is no header or JSON field {queue.tenant!r}")
-    return Incoming(payload, _key(queue, received, payload), str(tenant))
+    return IncomingJob(payload, _key(queue, received, payload), str(tenant))
 
 
-def _key(queue: QueueSettings, received: Received, payload: object) -> Key | Unique:
+def _key(queue: QueueSettings, received: ReceivedMessage, payload: object) -> Key | Unique:
     if queue.key is not None and (key := _field(queue.key, received.message, payload)) is not None:
         return key
     # Two queues with the same handler can use the same ID for different messages.
@@ -40,14 +40,14 @@ def _key(queue: QueueSettings, received: Received, payload: object) -> Key | Uni
     return (queue.name, message_id) if message_id else UNIQUE
 
 
-def _field(name: str, message: Message, payload: object) -> str | int | None:
+def _field(name: str, message: QueueMessage, payload: object) -> str | int | None:
     """Return the header ``name``, or else the JSON field at that dotted path. An empty value counts as missing."""
     value = message.headers.get(name)
     if value in (None, "", b""):
         value = payload
         for part in name.split("."):
             value = value.get(part) if isinstance(value, dict) else None
-    if isinstance(value, Typed):
+    if isinstance(value, TypedHeader):
         value = value.value
     if isinstance(value, bytes):
         try:

@@ -9,7 +9,7 @@ from datetime import datetime
 from decimal import Decimal
 from typing import Any, Final
 
-from redrive.bridge.message import ID_HEADER, Message, Typed, encode
+from redrive.bridge.message import ID_HEADER, QueueMessage, TypedHeader, encode
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.payload import check_json_bytes
 from redrive.errors import PayloadInvalid, PayloadTooLarge
@@ -38,7 +38,7 @@ def max_bytes(settings: QueueSettings) -> int:
     return settings.max_message or _MAX_BYTES[settings.kind]
 
 
-def check_message(settings: QueueSettings, message: Message) -> None:
+def check_message(settings: QueueSettings, message: QueueMessage) -> None:
     """Raise :class:`PayloadTooLarge` or :class:`PayloadInvalid` if the broker would refuse a new message."""
     _check_size(settings, len(message.body))
     if message.group is not None and settings.kind != "sqs":
@@ -61,7 +61,7 @@ def check_message(settings: QueueSettings, message: Message) -> None:
 
 def sqs_attribute(value: Any) -> tuple[str, str | bytes]:
     """Return the SQS data type and value of a header."""
-    if isinstance(value, Typed):
+    if isinstance(value, TypedHeader):
         return value.type, value.value if isinstance(value.value, bytes) else str(value.value)
     if isinstance(value, bytes):
         return "Binary", value
@@ -83,7 +83,7 @@ def _check_size(settings: QueueSettings, size: int) -> None:
         )
 
 
-def _check_sqs(message: Message) -> None:
+def _check_sqs(message: QueueMessage) -> None:
     if not message.body or _NOT_XML.search(message.body.decode(errors="surrogateescape")):
         raise PayloadInvalid(
             "an SQS body must be non-empty UTF-8 text without control characters",
@@ -95,14 +95,14 @@ def _check_sqs(message: Message) -> None:
     _require(len(message.headers) <= SQS_ATTRIBUTES, f"SQS allows at most {SQS_ATTRIBUTES} headers")
     for name, value in message.headers.items():
         _require(_SQS_NAME.fullmatch(name), f"{name[:80]!r} is not a valid SQS attribute name")
-        valid = not _NOT_XML.search(value) if isinstance(value, str) else isinstance(value, bytes | Typed)
+        valid = not _NOT_XML.search(value) if isinstance(value, str) else isinstance(value, bytes | TypedHeader)
         _require((valid and value) or _is_number(value), f"{name!r} must be non-empty text or bytes, or a number")
 
 
 def _check_rabbitmq(headers: Mapping[str, Any]) -> None:
     if headers:
         _require("CC" not in headers and "BCC" not in headers, "the headers CC and BCC would route to other queues")
-        size = len(encode(Message(b"", headers)))
+        size = len(encode(QueueMessage(b"", headers)))
         _require(size <= _AMQP_HEADER_BYTES, f"the headers are {size} bytes, and the limit is {_AMQP_HEADER_BYTES}")
         _require(_fits_amqp(headers), "a header name exceeds 255 bytes, or a value is outside the range of AMQP")
 
@@ -124,7 +124,7 @@ def _fits_amqp(value: Any) -> bool:
     return True
 
 
-def _check_bullmq(message: Message) -> None:
+def _check_bullmq(message: QueueMessage) -> None:
     check_json_bytes(message.body)
     for name, value in message.headers.items():
         _require(name in _BULLMQ_OPTIONS, f"BullMQ has no header {name!r}; use {', '.join(_BULLMQ_OPTIONS)}")

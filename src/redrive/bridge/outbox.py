@@ -11,10 +11,10 @@ from typing import Any, Final, NamedTuple
 
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.adapters.failures import INVALID
-from redrive.bridge.broker import Outgoing
-from redrive.bridge.letters.source import Source, is_importable
+from redrive.bridge.broker import OutgoingMessage
+from redrive.bridge.letters.source import DeadLetterSource, is_importable
 from redrive.bridge.limits import check_message
-from redrive.bridge.message import Message, decode
+from redrive.bridge.message import QueueMessage, decode
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.delivery import Lease
 from redrive.domain.envelope import CURRENT, Decoders, Undecodable
@@ -35,7 +35,7 @@ SQS_LINGER_S: Final = 0.02
 
 
 class _Attempt(NamedTuple):
-    outgoing: Outgoing
+    outgoing: OutgoingMessage
     guard: LeaseGuard
     outcome: asyncio.Future[Outcome | None]
 
@@ -76,9 +76,9 @@ class Outbox:
                 return Outcome(OutcomeKind.PERMANENT, Category.POLICY)
         if guard.on_unknown is OnUnknown.CONFIRM:
             return CONFIRM_FAILED  # a broker cannot tell whether it received an earlier attempt
-        return await outbox._publish(Outgoing(message, delivery_id, lease.generation), guard)
+        return await outbox._publish(OutgoingMessage(message, delivery_id, lease.generation), guard)
 
-    async def _publish(self, outgoing: Outgoing, guard: LeaseGuard) -> Outcome | None:
+    async def _publish(self, outgoing: OutgoingMessage, guard: LeaseGuard) -> Outcome | None:
         if not self._waiting:
             sender = asyncio.create_task(self._send_waiting())
             self._senders.add(sender)
@@ -87,7 +87,7 @@ class Outbox:
         self._waiting.append(_Attempt(outgoing, guard, outcome))
         return await outcome
 
-    async def _origin(self, lease: Lease, message: Message) -> dict[str, Any]:
+    async def _origin(self, lease: Lease, message: QueueMessage) -> dict[str, Any]:
         """Find an imported message's origin as a plan would now. The stored one may be an earlier release's guess."""
         origin = {"queue": "", **(message.origin or {})}
         letters = await self._ledger.read(lambda tx: foreign_letters.find(tx, [lease.seq])) if self._ledger else {}
@@ -103,9 +103,9 @@ class Outbox:
             return self
         return self._outboxes[self._source().owner(origin).handler]
 
-    def _source(self) -> Source:
+    def _source(self) -> DeadLetterSource:
         queues = {outbox._settings.name: outbox._settings for outbox in self._outboxes.values()}
-        return Source.of(queues, self._settings.name)
+        return DeadLetterSource.of(queues, self._settings.name)
 
     async def _send_waiting(self) -> None:
         if self._settings.kind == "sqs":

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from redrive.bridge.limits import check_message
-from redrive.bridge.message import CONTENT_TYPE, Message, decode, encode
+from redrive.bridge.message import CONTENT_TYPE, QueueMessage, decode, encode
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.envelope import payload_hash
@@ -15,7 +15,7 @@ from redrive.domain.payload import canonical_json
 from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
 
 
-def build_message(body: Any, headers: Mapping[str, Any] | None, group: str | None) -> Message:
+def build_message(body: Any, headers: Mapping[str, Any] | None, group: str | None) -> QueueMessage:
     """Build a message from bytes, text, or any other value as JSON."""
     if headers is not None and not isinstance(headers, Mapping):
         raise PayloadInvalid(f"headers must be a mapping, not {type(headers).__name__}", param="headers")
@@ -25,19 +25,19 @@ def build_message(body: Any, headers: Mapping[str, Any] | None, group: str | Non
         except UnicodeEncodeError:
             raise PayloadInvalid("the body contains a lone surrogate", param="body") from None
     if isinstance(body, bytes | bytearray | memoryview):
-        return Message(bytes(body), headers or {}, group)
-    return Message(canonical_json(body), headers or {}, group, {"content_type": "application/json"})
+        return QueueMessage(bytes(body), headers or {}, group)
+    return QueueMessage(canonical_json(body), headers or {}, group, {"content_type": "application/json"})
 
 
 def admit_job(settings: QueueSettings, delivery: NewDelivery) -> NewDelivery:
     """Check a job enqueued for ``queue.NAME``, and set its destination so that the queue's limits apply."""
     if delivery.destination not in ("", settings.name):
         raise InvalidInput(f"the destination of {settings.handler} is always {settings.name}", param="destination")
-    check_message(settings, Message(delivery.payload or b""))
+    check_message(settings, QueueMessage(delivery.payload or b""))
     return delivery._replace(destination=settings.name)
 
 
-def with_message(delivery: NewDelivery, message: Message, max_payload_bytes: int) -> NewDelivery:
+def with_message(delivery: NewDelivery, message: QueueMessage, max_payload_bytes: int) -> NewDelivery:
     """Store a message as a delivery's payload. A JSON body without metadata is stored as ``enqueue`` stores it."""
     plain = message == decode(message.body, "application/json")
     size = len(message.body) + (len(encode(replace(message, body=b""))) if message.headers else 0)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     import ssl
 
 
-class Kind(NamedTuple):
+class BrokerKind(NamedTuple):
     """A kind of broker: its extra, its URL schemes, and the options that it has beyond the common ones."""
 
     extra: str
@@ -33,14 +33,16 @@ _IMPORT: Final = frozenset({"import", "idempotent", "watch"})
 _DEAD_LETTER_QUEUE: Final = _CONSUME | _IMPORT | {"default_origin"}
 _CLIENT_CERTIFICATE: Final = frozenset({"cert_file", "key_file"})
 KINDS: Final = {
-    "rabbitmq": Kind(
+    "rabbitmq": BrokerKind(
         "rabbitmq",
         ("amqp", "amqps"),
         _DEAD_LETTER_QUEUE | _CLIENT_CERTIFICATE | {"exchange", "routing_key", "bindings"},
     ),
-    "sqs": Kind("sqs", ("https", "http"), _DEAD_LETTER_QUEUE | {"region"}),
-    "redis-stream": Kind("redis", ("redis", "rediss"), _CONSUME | _CLIENT_CERTIFICATE | {"group", "reclaim", "start"}),
-    "bullmq": Kind("bullmq", ("redis", "rediss"), _IMPORT | _CLIENT_CERTIFICATE | {"prefix"}),
+    "sqs": BrokerKind("sqs", ("https", "http"), _DEAD_LETTER_QUEUE | {"region"}),
+    "redis-stream": BrokerKind(
+        "redis", ("redis", "rediss"), _CONSUME | _CLIENT_CERTIFICATE | {"group", "reclaim", "start"}
+    ),
+    "bullmq": BrokerKind("bullmq", ("redis", "rediss"), _IMPORT | _CLIENT_CERTIFICATE | {"prefix"}),
 }
 
 

@@ -24,7 +24,7 @@ from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.positions import erase_earlier
 from redrive.cleanup.rows import Place, Rows, Scope, Value
 from redrive.cleanup.tables import PARTITION, SWEEP, add_partitions, admit_alone, own_time
-from redrive.cleanup.target import LONG_MS, PATIENT_MS, Target, resized
+from redrive.cleanup.target import LONG_MS, PATIENT_MS, SweptDatabase, resized
 from redrive.domain import identity
 from redrive.domain.gates import FOREVER
 from redrive.domain.handlers import CLEANUP
@@ -50,7 +50,7 @@ DIVIDED: Final = "divided"
 
 
 @dataclass(frozen=True)
-class Partition:
+class SweepPartition:
     """A partition to enqueue."""
 
     policy: str
@@ -85,7 +85,7 @@ class Partition:
         return identity.to_text("dlv", self.id)
 
 
-Queue = Callable[[Sequence[Partition]], object]
+Queue = Callable[[Sequence[SweepPartition]], object]
 """Enqueues partitions idempotently."""
 
 
@@ -95,7 +95,12 @@ def sweep_id(policy: str, due_at: int) -> str:
 
 
 def admit(
-    target: Target, policy: RetentionPolicy, due_at: int, now: Callable[[], int], queue: Queue, stop: str | None = None
+    target: SweptDatabase,
+    policy: RetentionPolicy,
+    due_at: int,
+    now: Callable[[], int],
+    queue: Queue,
+    stop: str | None = None,
 ) -> str:
     """Start a sweep by splitting its expired rows into partitions and enqueuing a job for each. Return the sweep's ID.
 
@@ -103,7 +108,7 @@ def admit(
     sweep is only recorded, and waits for confirmation.
     """
     sweep, rows = sweep_id(policy.name, due_at), target.rows(policy)
-    before, found, many = 0, list[Partition](), FIRST
+    before, found, many = 0, list[SweepPartition](), FIRST
     with target.writing(lock_ms=PATIENT_MS, statement_ms=LONG_MS, idle_ms=LONG_MS) as db:
         admit_alone(db, sweep)
         _begin(db, rows, sweep, policy, due_at, now(), stop)
@@ -169,7 +174,7 @@ def _list_all(db: Connection, policy: str, sweep: str, divided: Iterable[dict[st
     count, numbered = 0, enumerate(divided, 1)
     while chunk := list(islice(numbered, CHUNK)):
         made = [
-            (Partition(policy, sweep, number, 0, str(bounds["tenant"]), bounds["key"]), bounds)
+            (SweepPartition(policy, sweep, number, 0, str(bounds["tenant"]), bounds["key"]), bounds)
             for number, bounds in chunk
         ]
         known = PARTITION.c.delivery.in_([one.delivery for one, _ in made])
@@ -220,7 +225,7 @@ def _put_in_order(db: Connection, sweep: str) -> None:
     db.execute(sa.update(PARTITION).where(part.sweep == sweep, part.number < 0).values(number=-part.number))
 
 
-def _waiting(db: Connection, sweep: Any) -> list[Partition]:
+def _waiting(db: Connection, sweep: Any) -> list[SweepPartition]:
     """Return the sweep's next stored partitions whose jobs may not have been enqueued yet."""
     if sweep.partitions == sweep.queued:
         return []
@@ -229,12 +234,12 @@ def _waiting(db: Connection, sweep: Any) -> list[Partition]:
         part.sweep == sweep.sweep, part.number > sweep.queued, part.result.is_(None)
     )
     return [
-        Partition(sweep.policy, sweep.sweep, number, round_, tenant, bounds.get("key"))
+        SweepPartition(sweep.policy, sweep.sweep, number, round_, tenant, bounds.get("key"))
         for number, round_, tenant, bounds in db.execute(listed.order_by(part.number).limit(CHUNK))
     ]
 
 
-def _list(db: Connection, rows: Rows, sweep: Any, now: int, many: int) -> list[Partition]:
+def _list(db: Connection, rows: Rows, sweep: Any, now: int, many: int) -> list[SweepPartition]:
     """Store and return the partitions of up to ``many`` more tenants. If none remain, mark the sweep fully enqueued."""
     mine = sa.update(SWEEP).where(SWEEP.c.sweep == sweep.sweep)
     bounds, listed = list[Scope](), None
@@ -246,7 +251,7 @@ def _list(db: Connection, rows: Rows, sweep: Any, now: int, many: int) -> list[P
     numbered = enumerate(bounds, sweep.partitions + 1)
     made = [
         (
-            Partition(sweep.policy, sweep.sweep, number, 0, str(one.tenant)),
+            SweepPartition(sweep.policy, sweep.sweep, number, 0, str(one.tenant)),
             {"tenant": one.tenant, "after": one.after, "upto": one.upto}
             | rows.period_bounds(db, one.tenant, sweep.cutoff_at),
         )
@@ -288,7 +293,7 @@ def _divide(db: Connection, rows: Rows, rest: Scope) -> tuple[list[Scope], tuple
     return found, (rest.tenant, found[-1].upto)
 
 
-def _row(made: Partition, bounds: dict[str, Any]) -> dict[str, Any]:
+def _row(made: SweepPartition, bounds: dict[str, Any]) -> dict[str, Any]:
     """Build the row of a new partition."""
     counts = dict.fromkeys(("round", "fence", "batches", "deleted", "children", "held", "narrowed"), 0)
     told = {"sweep": made.sweep, "number": made.number, "tenant": made.tenant, "bounds": bounds, "digest": ""}

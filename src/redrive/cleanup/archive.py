@@ -18,9 +18,9 @@ from redrive.cleanup import outbox
 from redrive.cleanup.archive_format import Layout, Part, Row, dump_rows, live_columns, use_exact_text
 from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART
 from redrive.cleanup.columns import TEXT
-from redrive.cleanup.graph import Graph, Link, Node, TenantPath
+from redrive.cleanup.graph import Graph, Node, TableLink, TenantPath
 from redrive.cleanup.policy import AfterDelete
-from redrive.cleanup.references import Catalog
+from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.rows import Rows, key_of
 from redrive.cleanup.scope import Key
 from redrive.cleanup.tables import own_time
@@ -41,7 +41,7 @@ class Archiver:
         self._job_rows: dict[Node, Part] = {}
         self._archives = rows.policy.archive_us is not None
         if (AfterDelete,) not in rows.built:
-            rows.built[(AfterDelete,)] = resolve_jobs(Catalog(db), rows.graph)
+            rows.built[(AfterDelete,)] = resolve_jobs(SchemaCatalog(db), rows.graph)
         self._jobs: list[AfterDelete] = rows.built[(AfterDelete,)]
         use_exact_text(db)
 
@@ -101,10 +101,10 @@ class Archiver:
             copied = self._db.execute(sa.select(*values).select_from(other).where(refers), parameters).all()
             self._store(replace(layout, row_key=row_key), list(copied))
 
-    def _row_key(self, link: Link) -> list[str]:
+    def _row_key(self, link: TableLink) -> list[str]:
         cached = (Archiver, link)
         if cached not in self._rows.built:
-            self._rows.built[cached] = row_key_of(Catalog(self._db), link)
+            self._rows.built[cached] = row_key_of(SchemaCatalog(self._db), link)
         return list(self._rows.built[cached])
 
     def _describe(self, node: Node, table: Any, names: Sequence[str] | None) -> tuple[Layout, list[ColumnElement[Any]]]:
@@ -159,7 +159,7 @@ class Archiver:
         return list(zip(*keys, strict=True) if keys[1:] else keys[0])
 
 
-def resolve_jobs(catalog: Catalog, graph: Graph) -> list[AfterDelete]:
+def resolve_jobs(catalog: SchemaCatalog, graph: Graph) -> list[AfterDelete]:
     """Fill in the tables and columns of a policy's jobs. Raises :class:`ConfigError` if they do not fit the schema."""
     policy, jobs = graph.policy, []
     for job in policy.after_delete:
@@ -175,7 +175,7 @@ def resolve_jobs(catalog: Catalog, graph: Graph) -> list[AfterDelete]:
     return jobs
 
 
-def row_key_of(catalog: Catalog, link: Link) -> tuple[str, ...]:
+def row_key_of(catalog: SchemaCatalog, link: TableLink) -> tuple[str, ...]:
     """Return the columns that identify a row whose reference is reset. Raises :class:`ConfigError` if none do."""
     usable = {*catalog.required(link.table), *catalog.primary_key(link.table)}
     for key in catalog.unique_keys(link.table):

@@ -9,37 +9,37 @@ from sqlalchemy import Connection
 
 from redrive.cleanup.archive import resolve_jobs, row_key_of
 from redrive.cleanup.archive_tables import ARCHIVE, are_installed, tables_for
-from redrive.cleanup.check import Finding
+from redrive.cleanup.check import PolicyFinding
 from redrive.cleanup.graph import Graph
 from redrive.cleanup.policy import AfterDelete, RetentionPolicy
-from redrive.cleanup.privileges import Need, missing
-from redrive.cleanup.references import Catalog
+from redrive.cleanup.privileges import RequiredPrivilege, missing
+from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.schema import read_schema
 from redrive.errors import ConfigError
 
 
-def findings(db: Connection, policy: RetentionPolicy) -> list[Finding]:
+def findings(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding]:
     """Return the problems that stop a policy's ``archive`` or ``after_delete``, once it has passed the other checks."""
     if not tables_for(policy):
         return []
-    graph, catalog = read_schema(db, policy), Catalog(db)
+    graph, catalog = read_schema(db, policy), SchemaCatalog(db)
     try:
         jobs = resolve_jobs(catalog, graph)
         for link in graph.nullified if policy.archive_us is not None else ():
             row_key_of(catalog, link)
     except ConfigError as exc:
-        return [Finding(policy.name, True, exc.message, exc.hint)]
-    return [Finding(policy.name, *problem) for problem in missing(db, _needs(graph, jobs))]
+        return [PolicyFinding(policy.name, True, exc.message, exc.hint)]
+    return [PolicyFinding(policy.name, *problem) for problem in missing(db, _needs(graph, jobs))]
 
 
-def abandoned(db: Connection, policy: RetentionPolicy) -> list[Finding]:
+def abandoned(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding]:
     """Return a note for each removed or renamed policy whose archives of this policy's database are never erased."""
-    if not are_installed(db) or any(missing(db, [Need(ARCHIVE.name, "SELECT", "read archives")])):
+    if not are_installed(db) or any(missing(db, [RequiredPrivilege(ARCHIVE.name, "SELECT", "read archives")])):
         return []
     configured = [policy.name, *(peer.name for peer in policy.peers)]
     remaining = sa.select(ARCHIVE.c.policy, sa.func.sum(ARCHIVE.c.records)).group_by(ARCHIVE.c.policy)
     return [
-        Finding(
+        PolicyFinding(
             policy.name,
             False,
             f"{records:,} archived records of {name} are not erased, because that policy is not configured here",
@@ -49,14 +49,17 @@ def abandoned(db: Connection, policy: RetentionPolicy) -> list[Finding]:
     ]
 
 
-def _needs(graph: Graph, jobs: Iterable[AfterDelete]) -> Iterator[Need]:
+def _needs(graph: Graph, jobs: Iterable[AfterDelete]) -> Iterator[RequiredPrivilege]:
     """Yield the privileges on the application's tables that ``archive`` and ``after_delete`` add to a sweep's."""
     policy = graph.policy
     if policy.archive_us is not None:
         for node in graph.nodes:
-            yield Need(node.table, "SELECT", "archive rows", tuple(graph.types[node.table]))
+            yield RequiredPrivilege(node.table, "SELECT", "archive rows", tuple(graph.types[node.table]))
         for link in graph.nullified:
-            yield Need(link.table, "SELECT", "archive references", link.columns)
-            yield Need(link.parent, "UPDATE", "lock rows")
+            yield RequiredPrivilege(link.table, "SELECT", "archive references", link.columns)
+            yield RequiredPrivilege(link.parent, "UPDATE", "lock rows")
     else:
-        yield from (Need(job.table or policy.table, "SELECT", "build after_delete jobs", job.columns) for job in jobs)
+        yield from (
+            RequiredPrivilege(job.table or policy.table, "SELECT", "build after_delete jobs", job.columns)
+            for job in jobs
+        )

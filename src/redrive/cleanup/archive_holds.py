@@ -16,7 +16,7 @@ from redrive.cleanup.archive_format import ROW_NUMBER, Layout, Part, RecordKey, 
 from redrive.cleanup.archive_index import ArchiveIndex, deleted_parts, text_key
 from redrive.cleanup.columns import any_row, on_row
 from redrive.cleanup.conditions import Test
-from redrive.cleanup.graph import Graph, Link, Node, Owner, OwnerStep, Protection
+from redrive.cleanup.graph import Graph, Node, Owner, OwnerStep, Protection, TableLink
 from redrive.cleanup.joins import any_owner
 from redrive.cleanup.policy import Holds, RowHold
 from redrive.cleanup.rows import Rows, acquire
@@ -80,7 +80,7 @@ class ArchiveHolds:
             )
         return [node for node in nodes if list(node.path[-1].columns if node.path else ()) == layout.link] or nodes
 
-    def _await_parents(self, orphans: Part, link: Link) -> Iterator[RecordKey]:
+    def _await_parents(self, orphans: Part, link: TableLink) -> Iterator[RecordKey]:
         """Yield the records whose parent is in another archived batch, and note those whose parent is in this one.
 
         Holds cannot be followed through a deleted row, so a record waits until the parent's erasure has checked them.
@@ -104,7 +104,7 @@ class ArchiveHolds:
 def _reset_nodes(graph: Graph, layout: Layout) -> list[Node]:
     """Return nodes for archived references, which are owned by the surviving rows that contained them."""
     row_key = tuple(layout.row_key or ())
-    same_row = OwnerStep((Link(layout.table, row_key, layout.table, row_key),))
+    same_row = OwnerStep((TableLink(layout.table, row_key, layout.table, row_key),))
     nodes = []
     for node in graph.affected_nodes[len(graph.nodes) :]:
         is_source = node.table == layout.table and list(node.path[-1].columns) == layout.link
@@ -117,12 +117,12 @@ def _reset_nodes(graph: Graph, layout: Layout) -> list[Node]:
 
 def _links_to_open_holds(
     db: Connection, rows: Rows, node: Node, archived: sa.FromClause, parameters: dict[str, Any]
-) -> set[Link]:
+) -> set[TableLink]:
     """Return the links to a node's parents through which the tenant's open holds may pass down.
 
     A link is left out if its own columns are enough to match the holds, as in :func:`_sources`.
     """
-    links: set[Link] = set()
+    links: set[TableLink] = set()
     for owner in node.owners:
         for protection in owner.protections:
             unmatched = {link for link in owner.path[0].links if not _is_named_by(owner, protection, link)}
@@ -145,7 +145,7 @@ def _has_open_hold(rows: Rows, owner: Owner, protection: Protection, archived: s
     return any_row(cases, holds.applies_to(source, cases, rows.conditions.tenant_of(archived, None, fold=True)))
 
 
-def _is_named_by(owner: Owner, protection: Protection, link: Link) -> bool:
+def _is_named_by(owner: Owner, protection: Protection, link: TableLink) -> bool:
     """Return whether a source's holds name the owner by columns that ``link`` repeats in the owned row."""
     is_parent = len(owner.path) == 1 and not owner.path[0].recursive
     return is_parent and bool(protection.names) and set(protection.names) <= set(link.referred)

@@ -12,7 +12,7 @@ from sqlalchemy import ColumnElement, Connection
 from redrive.cleanup.archive_format import Layout, RecordKey, load_parts
 from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART, OUTBOX, are_installed
 from redrive.cleanup.rows import key_of, key_text
-from redrive.cleanup.target import Target, explained
+from redrive.cleanup.target import SweptDatabase, explained
 from redrive.errors import Conflict, NotFound
 from redrive.ledger.records import Record, iso
 
@@ -96,7 +96,7 @@ def layouts(db: Connection, sweep: str, tenants: Collection[str] | None) -> list
     return list(map(Layout.loads, db.scalars(stored.where(*selection(sweep, tenants)).distinct())))
 
 
-def batches(target: Target, sweep: str, tenants: Collection[str] | None) -> Iterator[str]:
+def batches(target: SweptDatabase, sweep: str, tenants: Collection[str] | None) -> Iterator[str]:
     """Yield the IDs of a sweep's archived batches that still have records, latest first."""
     latest = sa.select(ARCHIVE.c.number, ARCHIVE.c.id).where(*selection(sweep, tenants), ARCHIVE.c.records > 0)
     query = latest = latest.order_by(ARCHIVE.c.number.desc()).limit(_PAGE)
@@ -109,7 +109,7 @@ def batches(target: Target, sweep: str, tenants: Collection[str] | None) -> Iter
         query = latest.where(ARCHIVE.c.number < page[-1].number)
 
 
-def export(target: Target, sweep: str, tenants: Collection[str] | None) -> Iterator[dict[str, Any]]:
+def export(target: SweptDatabase, sweep: str, tenants: Collection[str] | None) -> Iterator[dict[str, Any]]:
     """Yield one JSON object for each archived row, holding one batch in memory at a time."""
     for archive in batches(target, sweep, tenants):
         with explained(), target.reading() as db:

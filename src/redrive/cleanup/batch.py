@@ -17,10 +17,10 @@ from sqlalchemy import Connection
 from redrive._compat import lazy_names
 from redrive.cleanup.guard import hold_version, share_guard
 from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.rejections import Rejections
-from redrive.cleanup.removal import Removed, remove
+from redrive.cleanup.rejections import RejectedRows
+from redrive.cleanup.removal import RemovedRows, remove
 from redrive.cleanup.rows import Rows
-from redrive.cleanup.scope import Counts, Scope
+from redrive.cleanup.scope import ExpiredRowCounts, Scope
 from redrive.cleanup.tables import PARTITION, RECEIPT, SWEEP, own_time
 from redrive.domain.payload import canonical_json
 from redrive.domain.units import HOUR, MINUTE
@@ -40,7 +40,7 @@ _SWEEP: Final = sa.select(SWEEP).where(SWEEP.c.sweep == sa.bindparam("mine"))
 _RECEIPT: Final = sa.insert(RECEIPT)
 
 
-class Result(enum.StrEnum):
+class PartitionResult(enum.StrEnum):
     """The outcome of one sweep partition. For every outcome except ``DONE``, the partition's job ends as ``no_op``."""
 
     DONE = "done"
@@ -61,7 +61,7 @@ class Result(enum.StrEnum):
     """The sweep was cancelled."""
 
 
-RESUMABLE: Final = (Result.CANCELLED, Result.DISABLED)
+RESUMABLE: Final = (PartitionResult.CANCELLED, PartitionResult.DISABLED)
 """The results of partitions that ``sweep resume`` runs again."""
 
 
@@ -70,11 +70,11 @@ class NoPartition(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Batch:
+class BatchResult:
     """The outcome of one transaction."""
 
     deleted: int
-    result: Result | None
+    result: PartitionResult | None
     """Set once the partition is done."""
     chosen: int = 0
     """The number of candidate rows."""
@@ -96,7 +96,7 @@ def take(
     clock: Callable[[], int],
     *,
     skip: str | None = None,
-) -> Batch:
+) -> BatchResult:
     """Remove up to ``size`` rows, and finish the partition if no removable row remains.
 
     With ``skip``, the cause for which the database rejected the next row, count that row and move past it instead.
@@ -106,13 +106,13 @@ def take(
     now = clock()
     part = _mine(db, delivery, fence)
     if part.result is not None:
-        return Batch(0, Result(part.result))
+        return BatchResult(0, PartitionResult(part.result))
     by = {"policy_version": policy.version, "hold_version": _guard(db, rows, part)}
     sweep = db.execute(_SWEEP, {"mine": part.sweep}).one()
     if sweep.cancelled_at is not None:
-        return _end(db, part, now, Result.CANCELLED, by)
+        return _end(db, part, now, PartitionResult.CANCELLED, by)
     if not policy.enabled:
-        return _end(db, part, now, Result.DISABLED, by)
+        return _end(db, part, now, PartitionResult.DISABLED, by)
     if not rows.graph.may_do(sweep.subject):
         return _leave(db, part, now, by)
     if not rows.graph.unique:
@@ -126,7 +126,7 @@ def take(
         cutoff_at = min(current, authorised.cutoff_at)
     whole = replace(authorised, cutoff_at=min(cutoff_at, authorised.cutoff_at))
 
-    rejections = Rejections.of(part.bounds)
+    rejections = RejectedRows.of(part.bounds)
     if skip is None:
         removed = remove(db, rows, policy, whole.beyond(part.cursor), size, sweep.secret, part.sweep)
         rejections = replace(rejections, consecutive=0) if removed.deleted else rejections
@@ -148,28 +148,28 @@ def take(
     if pass_ended:
         # The cursor has reached the end, but rows before it may have been freed since: count from the beginning.
         if part.cursor is None and removed.due is not None and removed.deleted == removed.chosen:
-            left = Counts(0, removed.due - removed.deleted, {})  # this batch began there and has counted them
+            left = ExpiredRowCounts(0, removed.due - removed.deleted, {})  # this batch began there and has counted them
         else:
             left = rows.count(db, whole)
         changes["cursor"] = None
         if left.free == 0:
             narrowed = 0 if authorised == whole else db.execute(*rows.left(authorised)).one()[0] - left.due
             result = _result(deleted, left, narrowed)
-            if result is Result.EMPTY and policy.tenants is not None and not db.scalar(*rows.lives(whole)):
-                result = Result.GONE
+            if result is PartitionResult.EMPTY and policy.tenants is not None and not db.scalar(*rows.lives(whole)):
+                result = PartitionResult.GONE
             changes |= {"held": left.held, "narrowed": narrowed, "result": result, "ended_at": clock()}
             bounds, changes["problem"] = _blocked(without_positions(bounds), left)
-            rejections = Rejections()
+            rejections = RejectedRows()
         elif rejections.exhausted or (rejections.count and not _has_untried_rows(rejections, left, deleted)):
             rejected = changes["problem"] = rejections.describe(policy)
-            rejections = Rejections()  # a replay tries every row again
+            rejections = RejectedRows()  # a replay tries every row again
         elif rejections.count:
-            rejections = Rejections(deleted_before=deleted)
+            rejections = RejectedRows(deleted_before=deleted)
     if (bounds := rejections.stored_in(bounds)) != part.bounds:
         changes["bounds"] = bounds
     changes["took_us"] = (part.took_us or 0) + clock() - now
     db.execute(_PROGRESS, {"mine": delivery, **changes})
-    return Batch(removed.deleted, result, removed.chosen, again=pass_ended and result is None, rejected=rejected)
+    return BatchResult(removed.deleted, result, removed.chosen, again=pass_ended and result is None, rejected=rejected)
 
 
 def count_pending(db: Connection, rows: Rows, delivery: str, limit: int) -> int:
@@ -183,13 +183,13 @@ def count_pending(db: Connection, rows: Rows, delivery: str, limit: int) -> int:
     return len(db.execute(*rows.see(Scope.of(part.bounds, sweep.cutoff_at).beyond(part.cursor), limit=limit)).all())
 
 
-def _pass_over(db: Connection, rows: Rows, scope: Scope) -> Removed:
+def _pass_over(db: Connection, rows: Rows, scope: Scope) -> RemovedRows:
     """Return the position of the next removable row, without removing it."""
     place = db.execute(*rows.see(scope, limit=1)).first()
-    return Removed(0, None, 0, "") if place is None else Removed(1, list(place), 0, "")
+    return RemovedRows(0, None, 0, "") if place is None else RemovedRows(1, list(place), 0, "")
 
 
-def _has_untried_rows(rejections: Rejections, left: Counts, deleted: int) -> bool:
+def _has_untried_rows(rejections: RejectedRows, left: ExpiredRowCounts, deleted: int) -> bool:
     """Return whether a pass that skipped rows has freed others, such as parents in a tree."""
     return left.free > rejections.count and deleted > rejections.deleted_before
 
@@ -210,7 +210,7 @@ def without_positions(bounds: dict[str, Any]) -> dict[str, Any]:
     return {**bounds, "after": None, "upto": None}
 
 
-def _blocked(bounds: dict[str, Any], left: Counts) -> tuple[dict[str, Any], str | None]:
+def _blocked(bounds: dict[str, Any], left: ExpiredRowCounts) -> tuple[dict[str, Any], str | None]:
     """Return the bounds and the problem that record how many expired rows must stay because of related rows."""
     if not left.blocked and "blocked" not in bounds:
         return bounds, None
@@ -218,7 +218,7 @@ def _blocked(bounds: dict[str, Any], left: Counts) -> tuple[dict[str, Any], str 
     return {**bounds, "blocked": left.blocked, "blocked_by": left.blocked_by}, problem or None
 
 
-def _receipt(db: Connection, part: Any, removed: Removed, facts: dict[str, Any]) -> dict[str, Any]:
+def _receipt(db: Connection, part: Any, removed: RemovedRows, facts: dict[str, Any]) -> dict[str, Any]:
     """Write the batch's receipt, and return the resulting changes to the partition."""
     number = part.batches + 1
     facts |= {"deleted": removed.deleted, "children": removed.children, "ids": removed.ids}
@@ -239,13 +239,13 @@ def _mine(db: Connection, delivery: str, fence: int) -> Any:
     return found
 
 
-def _end(db: Connection, part: Any, now: int, result: Result, by: dict[str, Any]) -> Batch:
+def _end(db: Connection, part: Any, now: int, result: PartitionResult, by: dict[str, Any]) -> BatchResult:
     ended = {"result": result, "began_at": part.began_at or now, "ended_at": now, "cursor": None, **by}
     db.execute(_PROGRESS, {"mine": part.delivery, **ended})
-    return Batch(0, result)
+    return BatchResult(0, result)
 
 
-def _leave(db: Connection, part: Any, now: int, by: dict[str, Any]) -> Batch:
+def _leave(db: Connection, part: Any, now: int, by: dict[str, Any]) -> BatchResult:
     """Postpone a partition because this worker's policy differs from the one that the sweep began with.
 
     During a rolling deployment, another worker may have a matching policy. If none appears for hours, end the
@@ -254,9 +254,9 @@ def _leave(db: Connection, part: Any, now: int, by: dict[str, Any]) -> Batch:
     since = part.differs_at or now
     wait_us = left_to_others(since, now)
     if wait_us is None:
-        return _end(db, part, now, Result.DISABLED, by)
+        return _end(db, part, now, PartitionResult.DISABLED, by)
     db.execute(_PROGRESS, {"mine": part.delivery, "differs_at": since, "problem": DIFFERS})
-    return Batch(0, None, wait_us=wait_us)
+    return BatchResult(0, None, wait_us=wait_us)
 
 
 def note_problem(db: Connection, delivery: str, problem: str, *, failing: bool) -> None:
@@ -277,12 +277,12 @@ def left_to_others(since: int, now: int) -> int | None:
     return max(MINUTE, min(now - since, left)) if left > 0 else None
 
 
-def _result(deleted: int, left: Counts, narrowed: int) -> Result:
+def _result(deleted: int, left: ExpiredRowCounts, narrowed: int) -> PartitionResult:
     if deleted:
-        return Result.DONE
+        return PartitionResult.DONE
     if left.blocked:
-        return Result.BLOCKED
-    return Result.HELD if left.held else Result.NARROWED if narrowed else Result.EMPTY
+        return PartitionResult.BLOCKED
+    return PartitionResult.HELD if left.held else PartitionResult.NARROWED if narrowed else PartitionResult.EMPTY
 
 
 def chained(before: str, receipt: dict[str, Any]) -> str:

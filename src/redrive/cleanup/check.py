@@ -22,7 +22,7 @@ from redrive.cleanup.indexes import index_problems
 from redrive.cleanup.obstacles import obstacles
 from redrive.cleanup.policy import UNITS, RetentionPolicy, last_name
 from redrive.cleanup.polymorphic import polymorphic_problems
-from redrive.cleanup.references import Catalog
+from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.row_security import check_row_security
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.tables import check_installed, hold_version, statement
@@ -36,7 +36,7 @@ _INSUFFICIENT_PRIVILEGE: Final = "42501"
 
 
 @dataclass(frozen=True, slots=True)
-class Finding(Record):
+class PolicyFinding(Record):
     """An error or a note about a policy's tables."""
 
     policy: str
@@ -46,13 +46,13 @@ class Finding(Record):
     hint: str | None = None
 
 
-def look(db: Connection, policy: RetentionPolicy) -> Iterator[Finding]:
+def look(db: Connection, policy: RetentionPolicy) -> Iterator[PolicyFinding]:
     """Yield the errors and notes for a policy."""
     try:
         for problem in _problems(db, policy):
-            yield Finding(policy.name, *problem)
+            yield PolicyFinding(policy.name, *problem)
     except ConfigError as exc:
-        yield Finding(policy.name, True, exc.message, exc.hint)
+        yield PolicyFinding(policy.name, True, exc.message, exc.hint)
 
 
 def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
@@ -64,7 +64,7 @@ def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
         return
     _check_visibility(db, privileges.to_resolve(policy))
     rows = Rows.of(db, policy)
-    catalog = Catalog(db)
+    catalog = SchemaCatalog(db)
     yield from _key(catalog, rows.graph)
     yield from _references(rows.graph)
     yield from _bypassed_policies(rows.graph)
@@ -85,7 +85,9 @@ def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
             yield from _as_permitted(inspect, catalog, rows)
 
 
-def _as_permitted(inspect: Callable[[Catalog, Rows], Iterable[Problem]], catalog: Catalog, rows: Rows) -> list[Problem]:
+def _as_permitted(
+    inspect: Callable[[SchemaCatalog, Rows], Iterable[Problem]], catalog: SchemaCatalog, rows: Rows
+) -> list[Problem]:
     """Run a check that follows foreign keys, which may lead into a schema that the sweeping role has no access to."""
     problems: list[Problem] = []
     try:
@@ -115,12 +117,12 @@ def _bypassed_policies(graph: Graph) -> Iterator[Problem]:
                 yield False, f"{deleted} are not archived", f"add archive to {policy.name}"
 
 
-def _check_visibility(db: Connection, needs: Iterable[privileges.Need]) -> None:
+def _check_visibility(db: Connection, needs: Iterable[privileges.RequiredPrivilege]) -> None:
     for table in dict.fromkeys(need.table for need in needs):
         check_row_security(db, table)
 
 
-def _key(catalog: Catalog, graph: Graph) -> Iterator[Problem]:
+def _key(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
     """Report a key that does not identify one row."""
     db, swept = catalog.db, graph.policy.table
     if graph.is_postgres and (heir := db.scalar(statement("heirs"), {"name": quoted(swept)})):
@@ -171,7 +173,7 @@ def _longer_periods(db: Connection, policy: RetentionPolicy) -> Iterator[Problem
     for peer in policy.peers if policy.deletes else ():
         if peer.where is None or not peer.deletes or peer.keep_us <= policy.keep_us or peer.database != policy.database:
             continue
-        if peer.where not in (policy.where or "") and Catalog(db).overlap(peer.table, policy.table):
+        if peer.where not in (policy.where or "") and SchemaCatalog(db).overlap(peer.table, policy.table):
             certain = policy.where is None and policy.divide is None and peer.age == policy.age
             where = (f"({policy.where}) AND " if policy.where else "") + f"({peer.where}) IS NOT TRUE"
             what = f"{policy.name} {'would' if certain else 'may'} delete rows that {peer.name} keeps for longer"

@@ -11,14 +11,23 @@ from typing import Any, Final
 
 import sqlalchemy as sa
 
-from redrive.cleanup.batch import DIFFERS, Batch, NoPartition, Result, count_pending, left_to_others, note_problem, take
+from redrive.cleanup.batch import (
+    DIFFERS,
+    BatchResult,
+    NoPartition,
+    PartitionResult,
+    count_pending,
+    left_to_others,
+    note_problem,
+    take,
+)
 from redrive.cleanup.health import worry
 from redrive.cleanup.policy import Health, RetentionPolicy
 from redrive.cleanup.rejections import Bisection, cause_of, rejection_in
 from redrive.cleanup.removal import NotDone
 from redrive.cleanup.row_rate import Allowance, batch_limit
 from redrive.cleanup.tables import SWEEP, stop_batches
-from redrive.cleanup.target import PATIENT_MS, Target, Targets, error_summary, in_the_way, resized
+from redrive.cleanup.target import PATIENT_MS, SweptDatabase, SweptDatabases, error_summary, in_the_way, resized
 from redrive.domain.outcome import Category
 from redrive.domain.signals import NoOp, Permanent, Postponed, Retry
 from redrive.errors import ConfigError
@@ -94,7 +103,9 @@ def _largest_size(policy: RetentionPolicy) -> int:
 class Cleaner:
     """Runs partitions, and adapts each policy's batch size."""
 
-    def __init__(self, policies: Mapping[str, RetentionPolicy], targets: Targets, ledger: Callable[[], Ledger]) -> None:
+    def __init__(
+        self, policies: Mapping[str, RetentionPolicy], targets: SweptDatabases, ledger: Callable[[], Ledger]
+    ) -> None:
         self._policies = policies
         self._targets = targets
         self._ledger = ledger
@@ -120,14 +131,14 @@ class Cleaner:
         except sa.exc.DBAPIError as exc:
             problem, is_transient = error_summary(exc), in_the_way(exc) or exc.connection_invalidated
         else:
-            if result is not Result.DONE:
+            if result is not PartitionResult.DONE:
                 raise NoOp(result)
             return
         _log.warning("%s: %s", context.delivery_id, problem)
         self._note(target, context, problem, failing=not is_transient)
         raise Hindered
 
-    def _clean(self, context: Context, target: Target, policy: RetentionPolicy, sweep: str) -> Result:
+    def _clean(self, context: Context, target: SweptDatabase, policy: RetentionPolicy, sweep: str) -> PartitionResult:
         self._narrow(target, policy, sweep)
         whole, chosen, deleted = False, 0, 0  # for the current pass; whole: it began at the first row
 
@@ -161,7 +172,7 @@ class Cleaner:
                 whole, chosen, deleted = True, 0, 0
             time.sleep(REST * (time.monotonic() - began))
 
-    def _narrow(self, target: Target, policy: RetentionPolicy, sweep: str) -> None:
+    def _narrow(self, target: SweptDatabase, policy: RetentionPolicy, sweep: str) -> None:
         """Move the sweep's cutoff back if the retention period has been lengthened.
 
         The stored cutoff also binds workers that still have the old policy. Runs once per sweep and policy version.
@@ -179,7 +190,7 @@ class Cleaner:
                 db.execute(sa.update(SWEEP).where(*narrowed).values(cutoff_at=lower))
         self._narrowed[policy.name] = done
 
-    def _look(self, context: Context, target: Target, policy: RetentionPolicy) -> None:
+    def _look(self, context: Context, target: SweptDatabase, policy: RetentionPolicy) -> None:
         """Postpone the policy's partitions if a health check fails."""
         if policy.health == Health() or time.monotonic() < self._look_at.get(policy.name, 0):
             return
@@ -197,8 +208,14 @@ class Cleaner:
         return min(self._sizes.get(policy.name, first), policy.batch)
 
     def _batch_or_skip(
-        self, context: Context, target: Target, policy: RetentionPolicy, sweep: str, bisection: Bisection, most: int
-    ) -> Batch:
+        self,
+        context: Context,
+        target: SweptDatabase,
+        policy: RetentionPolicy,
+        sweep: str,
+        bisection: Bisection,
+        most: int,
+    ) -> BatchResult:
         """Run one batch of up to ``most`` rows. If it is rejected, shrink the next one, or skip its only row."""
         size, cause = bisection.limit(most), None
         try:
@@ -208,7 +225,7 @@ class Cleaner:
                 raise
             bisection.rejected(size)
             if size > 1:
-                return Batch(0, None)
+                return BatchResult(0, None)
             rows = target.rows(policy)
             with target.reading() as db:
                 cause = cause_of(db, rows, rejection)
@@ -218,8 +235,14 @@ class Cleaner:
         return batch
 
     def _batch(
-        self, context: Context, target: Target, policy: RetentionPolicy, sweep: str, most: int, skip: str | None = None
-    ) -> Batch:
+        self,
+        context: Context,
+        target: SweptDatabase,
+        policy: RetentionPolicy,
+        sweep: str,
+        most: int,
+        skip: str | None = None,
+    ) -> BatchResult:
         """Run one batch of up to ``most`` rows, retrying at half the size after a lock conflict or timeout."""
         rows, clock = target.rows(policy), self._ledger().estimate
         for tries in range(1, IN_THE_WAY + 1):
@@ -247,14 +270,14 @@ class Cleaner:
                 return batch
         raise AssertionError("the last try raises")
 
-    def _unknown(self, context: Context, target: Target, sweep: str) -> NoOp | Retry:
+    def _unknown(self, context: Context, target: SweptDatabase, sweep: str) -> NoOp | Retry:
         """Return the exception for a delivery that has no partition."""
         with target.reading() as db:
             if db.execute(sa.select(SWEEP.c.sweep).where(SWEEP.c.sweep == sweep)).first() is None:
                 return not_here(self._ledger(), context, UnknownSweep(), f"sweep {sweep} is not in the swept database")
         return NoOp("the sweep was cancelled and resumed, and another delivery has this partition")
 
-    def _note(self, target: Target, context: Context, problem: str, *, failing: bool = False) -> None:
+    def _note(self, target: SweptDatabase, context: Context, problem: str, *, failing: bool = False) -> None:
         """Record the partition's problem for the sweep report, ignoring database errors."""
         with contextlib.suppress(sa.exc.DBAPIError), target.writing() as db:
             note_problem(db, context.delivery_id, problem, failing=failing)

@@ -15,7 +15,7 @@ from sqlalchemy import ColumnElement, FromClause, and_, func, or_
 
 from redrive.cleanup import holds
 from redrive.cleanup.columns import TEXT, any_row, condition, equal, filtered, on_row, parameter, uncut
-from redrive.cleanup.graph import Graph, Link, Node, Owner, Protection, Reference, TenantPath
+from redrive.cleanup.graph import Graph, Node, Owner, Protection, Reference, TableLink, TenantPath
 from redrive.cleanup.identifiers import folded
 from redrive.cleanup.joins import Test, among, any_owner, fenced, joined, paired
 from redrive.cleanup.policy import PERIOD_UNITS, SHORTEST, RowHold, Tenants, last_name
@@ -122,7 +122,7 @@ class Conditions:
 
     # Paths from the root to a node
 
-    def _descend(self, top: FromClause, links: Sequence[Link]) -> tuple[list[FromClause], list[Test]]:
+    def _descend(self, top: FromClause, links: Sequence[TableLink]) -> tuple[list[FromClause], list[Test]]:
         """Follow ``links`` from table ``top`` to its descendants, and return the tables and their join conditions."""
         tables, joins = [top], []
         for link in links:

@@ -25,14 +25,14 @@ from redrive.cleanup.guard import hold_version, share_guard
 from redrive.cleanup.policy import AfterDelete, RetentionPolicy
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.tables import own_time
-from redrive.cleanup.target import Target
+from redrive.cleanup.target import SweptDatabase
 from redrive.domain.units import HOUR
 
 RECHECK_US: Final = HOUR
 """The interval at which held records are examined again."""
 
 
-def erase_next(target: Target, policy: RetentionPolicy, index: ArchiveIndex) -> bool:
+def erase_next(target: SweptDatabase, policy: RetentionPolicy, index: ArchiveIndex) -> bool:
     """Erase the unheld records of one expired batch. Returns whether there was such a batch.
 
     Raises :class:`ConfigError` and erases nothing if the policy's holds cannot be evaluated.

@@ -6,17 +6,17 @@ from dataclasses import dataclass
 
 import sqlalchemy as sa
 
-from redrive.cleanup.batch import Result
+from redrive.cleanup.batch import PartitionResult
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.tables import PARTITION, SWEEP
-from redrive.cleanup.target import Target
+from redrive.cleanup.target import SweptDatabase
 from redrive.domain import fairness
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.handlers import CLEANUP, cleanup_slots
 from redrive.ledger.base import Ledger
 from redrive.ledger.records import Record
 from redrive.ledger.statements import ledger_now
-from redrive.ledger.stats.load import Meter
+from redrive.ledger.stats.load import LoadMeter
 from redrive.ledger.tx import Tx
 
 
@@ -49,11 +49,11 @@ class Forecast(Record):
         return self.takes_us is not None and self.period_us is not None and self.takes_us > self.period_us
 
 
-def forecast(target: Target, policy: RetentionPolicy, ledger: Ledger, period_us: int | None) -> Forecast:
+def forecast(target: SweptDatabase, policy: RetentionPolicy, ledger: Ledger, period_us: int | None) -> Forecast:
     """Estimate the next sweep from previous sweeps and the current workers and limits."""
     part = PARTITION.c
     mine = SWEEP.c.policy == policy.name, SWEEP.c.partitions > 0
-    worked = part.result.not_in((Result.CANCELLED, Result.DISABLED))
+    worked = part.result.not_in((PartitionResult.CANCELLED, PartitionResult.DISABLED))
     with target.reading() as db:
         partitions = db.scalar(sa.select(SWEEP.c.partitions).where(*mine).order_by(SWEEP.c.due_at.desc()).limit(1))
         done = sa.exists().where(part.sweep == SWEEP.c.sweep, worked)
@@ -67,7 +67,7 @@ def forecast(target: Target, policy: RetentionPolicy, ledger: Ledger, period_us:
     attempt_us = None if took is None else max(1, int(took))
 
     def measure(tx: Tx) -> tuple[int, str | None, int | None]:
-        meter = Meter(tx, ledger_now(tx, ledger.estimate()))
+        meter = LoadMeter(tx, ledger_now(tx, ledger.estimate()))
         load = meter.load(Gate(GateKind.DESTINATION, policy.name))
         usable = sum(cleanup_slots(slots) for handlers, slots in meter.fleet if slots and CLEANUP in handlers)
         return usable, load.rate, load.concurrency

@@ -20,7 +20,7 @@ from redrive.cleanup.policy import REFLECTED, Holds, RetentionPolicy, RowHold, a
 
 
 @dataclass(frozen=True, slots=True)
-class Link:
+class TableLink:
     """Rows of ``table`` that match ``where`` refer by ``columns`` to the ``referred`` columns of ``parent``."""
 
     table: str
@@ -43,7 +43,7 @@ class Link:
 class TenantPath:
     """The location of a row's tenant: follow ``links`` from child to parent, then read ``column``."""
 
-    links: tuple[Link, ...]
+    links: tuple[TableLink, ...]
     column: str
 
     @property
@@ -73,7 +73,7 @@ class Protection:
 class OwnerStep:
     """One step from a row to its owners: a link to another table, or all links within the row's own table."""
 
-    links: tuple[Link, ...]
+    links: tuple[TableLink, ...]
     recursive: bool = False
     """Whether the links stay within one table, and are followed to any depth."""
 
@@ -121,7 +121,7 @@ class Retention:
 class Reference:
     """A link whose rows prevent the deletion of the row that they refer to."""
 
-    link: Link
+    link: TableLink
     is_hold: bool = False
     """Whether it comes from the row's hold table. The row then counts as held rather than blocked."""
     immediate: bool = False
@@ -137,7 +137,7 @@ class Node:
     """The rows of one table that are reached from the swept table by one path."""
 
     table: str
-    path: tuple[Link, ...]
+    path: tuple[TableLink, ...]
     """The links from the root down to this node."""
     declared: bool
     """False if the node was found by following ON DELETE CASCADE."""
@@ -173,7 +173,7 @@ class Graph:
     tenant: TenantPath | None
     deletion_order: list[Node]
     """The nodes below the root, in an order that satisfies their foreign keys."""
-    nullified: list[Link]
+    nullified: list[TableLink]
     """Foreign keys that the database resets when a row is deleted."""
     types: Mapping[str, Types]
     is_postgres: bool
@@ -220,7 +220,7 @@ class Graph:
         return list(dict.fromkeys(sources))
 
     @cached_property
-    def owner_links(self) -> list[Link]:
+    def owner_links(self) -> list[TableLink]:
         """The links that batches follow from affected rows to their owners, and on to the owners' tenants."""
         owners = [owner for node in self.affected_nodes for owner in node.owners]
         links = [link for owner in owners for step in owner.path for link in step.links]

@@ -12,12 +12,12 @@ from redrive.cleanup.hold_check import Problem
 from redrive.cleanup.holds import flagged
 from redrive.cleanup.naming import HOLD, HOLD_END, named
 from redrive.cleanup.policy import Child, Holds, RetentionPolicy, RowHold
-from redrive.cleanup.references import Catalog
+from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.times import has_passed
 
 
-def ancestors(catalog: Catalog, tables: Iterable[str]) -> list[str]:
+def ancestors(catalog: SchemaCatalog, tables: Iterable[str]) -> list[str]:
     """Return the tables, followed by those that they refer to directly or indirectly."""
     reached = list(dict.fromkeys(map(catalog.known_as, tables)))
     for table in reached:
@@ -32,7 +32,7 @@ def declared_sources(owners: Iterable[RetentionPolicy | Child]) -> Iterator[tupl
         yield from declared_sources(owner.children)
 
 
-def undeclared_columns(catalog: Catalog, table: str, policies: Iterable[RetentionPolicy]) -> list[str]:
+def undeclared_columns(catalog: SchemaCatalog, table: str, policies: Iterable[RetentionPolicy]) -> list[str]:
     """Return the columns of a table that are named like a hold, unless a policy declares a hold on its rows."""
     for protected, holds in declared_sources(policies):
         if catalog.overlap(holds.table if isinstance(holds, Holds) else protected, table):
@@ -41,7 +41,7 @@ def undeclared_columns(catalog: Catalog, table: str, policies: Iterable[Retentio
     return [name for name in named(catalog.columns(table), HOLD) if name not in references]
 
 
-def undeclared_holds(catalog: Catalog, rows: Rows) -> Iterator[Problem]:
+def undeclared_holds(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
     """Report apparent hold sources that no policy declares, on the deleted rows or on rows that they refer to."""
     graph = rows.graph
     policies = (graph.policy, *graph.policy.peers)
@@ -59,7 +59,7 @@ def undeclared_holds(catalog: Catalog, rows: Rows) -> Iterator[Problem]:
             yield False, what, f"add it to holds in a policy for {table}, which may have enabled = false"
 
 
-def past_hold_times(catalog: Catalog, rows: Rows) -> Iterator[Problem]:
+def past_hold_times(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
     """Report a column that is read as the end of a hold, but whose times have all passed, as start times would."""
     db, graph = catalog.db, rows.graph
     sources = ((node.table, protection.holds, protection.unit) for node, protection, _ in rows.conditions.by_source)

@@ -18,7 +18,7 @@ from redrive.cleanup.hold_check import FAR, NOBODY, Problem
 from redrive.cleanup.holds import open_holds
 from redrive.cleanup.planner import EXPRESSION, Planner, Search
 from redrive.cleanup.policy import Holds, as_tuple
-from redrive.cleanup.references import Catalog
+from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.rows import Asked, Rows
 from redrive.cleanup.scope import Scope
 from redrive.cleanup.target import in_the_way
@@ -42,7 +42,7 @@ class MissingIndex(NamedTuple):
     """The cost of a sweep without the index, unless that cost is a table scan in every batch."""
 
 
-def index_problems(catalog: Catalog, rows: Rows) -> Iterator[Problem]:
+def index_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
     """Report missing indexes. One stops a sweep only if every batch would scan a large table."""
     for missing in missing_indexes(catalog, rows):
         what = f"{missing.table} has no index for lookups by {', '.join(missing.columns)}"
@@ -60,7 +60,7 @@ def index_problems(catalog: Catalog, rows: Rows) -> Iterator[Problem]:
         yield stops, what, f"{advice}: {missing.fix}"
 
 
-def missing_indexes(catalog: Catalog, rows: Rows) -> list[MissingIndex]:
+def missing_indexes(catalog: SchemaCatalog, rows: Rows) -> list[MissingIndex]:
     """Return the indexes that a policy lacks, whatever the size of its tables."""
     finder = _Finder(catalog, rows)
     missing: dict[str, MissingIndex] = {}
@@ -70,7 +70,7 @@ def missing_indexes(catalog: Catalog, rows: Rows) -> list[MissingIndex]:
 
 
 class _Finder:
-    def __init__(self, catalog: Catalog, rows: Rows) -> None:
+    def __init__(self, catalog: SchemaCatalog, rows: Rows) -> None:
         self._catalog = catalog
         self._planner = Planner(catalog)
         self._rows = rows

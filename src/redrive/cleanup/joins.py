@@ -9,7 +9,7 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, FromClause, and_, or_
 
 from redrive.cleanup.columns import TEXT, comparable, condition, equal, read, scoped
-from redrive.cleanup.graph import Graph, Link, OwnerStep
+from redrive.cleanup.graph import Graph, OwnerStep, TableLink
 
 Test = ColumnElement[bool]
 _Pairs = Sequence[tuple[ColumnElement[Any], ColumnElement[Any]]]
@@ -30,13 +30,13 @@ def fenced(query: Any) -> Any:
     return query.offset(0)
 
 
-def joined(link: Link, child: FromClause, parent: FromClause) -> Test:
+def joined(link: TableLink, child: FromClause, parent: FromClause) -> Test:
     """Test whether ``child`` refers to ``parent``. The link's ``where`` is not applied."""
     # With the parent on the left, SQLite uses the same collation as it does for the foreign key.
     return and_(*(equal(referred, own) for own, referred in paired(link, child, parent)))
 
 
-def paired(link: Link, child: FromClause, parent: FromClause) -> _Pairs:
+def paired(link: TableLink, child: FromClause, parent: FromClause) -> _Pairs:
     """Return each of the child's columns with the parent's value for it."""
     return [
         (child.c[own], sa.cast(parent.c[referred], TEXT) if own in link.as_text else parent.c[referred])

@@ -17,7 +17,7 @@ from redrive.cleanup.graph import Graph, Node, Protection
 from redrive.cleanup.holds import held
 from redrive.cleanup.identifiers import folded
 from redrive.cleanup.policy import Holds, HoldSource, RetentionPolicy, as_tuple
-from redrive.cleanup.references import Catalog, ForeignKey
+from redrive.cleanup.references import ForeignKey, SchemaCatalog
 from redrive.cleanup.schema import read_schema
 
 
@@ -35,10 +35,10 @@ class Schema:
 
 
 class ForeignKeys:
-    """The foreign keys of a database. Superseded by :class:`Catalog`."""
+    """The foreign keys of a database. Superseded by :class:`SchemaCatalog`."""
 
     def __init__(self, db: Connection) -> None:
-        self.catalog = Catalog(db)
+        self.catalog = SchemaCatalog(db)
         self.to, self.of = self.catalog.to, self.catalog.of
 
     def known_as(self, table: str) -> str:
@@ -85,7 +85,7 @@ def keeping_cases(keys: ForeignKeys, policy: RetentionPolicy) -> dict[Holds, For
 
 def with_sources_here(db: Connection, policy: RetentionPolicy) -> RetentionPolicy:
     """Return the policy without the hold sources of same-named tables in other schemas or databases."""
-    catalog = Catalog(db)
+    catalog = SchemaCatalog(db)
 
     def here(table: str, sources: Iterable[HoldSource]) -> tuple[HoldSource, ...]:
         return tuple(

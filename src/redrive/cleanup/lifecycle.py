@@ -11,7 +11,7 @@ from sqlalchemy import Connection
 from redrive.cleanup import installation
 from redrive.cleanup.installation import SchemaChange
 from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.target import Target, Targets
+from redrive.cleanup.target import SweptDatabase, SweptDatabases
 
 _log = logging.getLogger("redrive.cleanup")
 
@@ -22,8 +22,10 @@ class Lifecycle:
     Without any policy, removal applies to the ledger's database.
     """
 
-    def __init__(self, targets: Targets, policies: Iterable[RetentionPolicy], database: str | None = None) -> None:
-        self._databases: dict[Target, list[RetentionPolicy]] = {}
+    def __init__(
+        self, targets: SweptDatabases, policies: Iterable[RetentionPolicy], database: str | None = None
+    ) -> None:
+        self._databases: dict[SweptDatabase, list[RetentionPolicy]] = {}
         for policy in policies:
             self._databases.setdefault(targets.of(policy), []).append(policy)
         self._targets = targets
@@ -78,10 +80,10 @@ class Lifecycle:
         """Return the script that :meth:`uninstall` would run."""
         return self._script(partial(_plan_uninstall, force=force), or_default=True)
 
-    def _default(self) -> Target:
+    def _default(self) -> SweptDatabase:
         return self._targets.of(RetentionPolicy("", "", None, "", 0, None, database=self._database))
 
-    def _selected(self, *, or_default: bool) -> list[tuple[Target, list[RetentionPolicy]]]:
+    def _selected(self, *, or_default: bool) -> list[tuple[SweptDatabase, list[RetentionPolicy]]]:
         return list(self._databases.items()) or ([(self._default(), [])] if or_default else [])
 
     def _script(

@@ -8,9 +8,9 @@ from dataclasses import replace
 
 import sqlalchemy as sa
 
-from redrive.cleanup.graph import Link, TenantPath
+from redrive.cleanup.graph import TableLink, TenantPath
 from redrive.cleanup.policy import Child, RetentionPolicy, Via, as_tuple
-from redrive.cleanup.references import Catalog, ForeignKey
+from redrive.cleanup.references import ForeignKey, SchemaCatalog
 from redrive.cleanup.validation import check_columns, check_condition, check_tenant
 from redrive.errors import ConfigError
 
@@ -22,9 +22,9 @@ def lineages(children: Sequence[Child]) -> Iterator[tuple[Child, ...]]:
         yield from ((child, *lineage) for lineage in lineages(child.children))
 
 
-def declared_path(catalog: Catalog, policy: RetentionPolicy, lineage: Sequence[Child]) -> tuple[Link, ...]:
+def declared_path(catalog: SchemaCatalog, policy: RetentionPolicy, lineage: Sequence[Child]) -> tuple[TableLink, ...]:
     """Return the links from a policy's table down through nested children."""
-    path: list[Link] = []
+    path: list[TableLink] = []
     parent, key, siblings = catalog.known_as(policy.table), policy.key_columns, policy.children
     for child in lineage:
         if len(key) > len(as_tuple(child.column)):  # partitioning by time forces the age column into the key
@@ -34,7 +34,9 @@ def declared_path(catalog: Catalog, policy: RetentionPolicy, lineage: Sequence[C
     return tuple(path)
 
 
-def _child_link(catalog: Catalog, parent: str, key: tuple[str, ...], child: Child, siblings: Sequence[Child]) -> Link:
+def _child_link(
+    catalog: SchemaCatalog, parent: str, key: tuple[str, ...], child: Child, siblings: Sequence[Child]
+) -> TableLink:
     """Link a child to its parent. Raises :class:`ConfigError` if the link could match children of other rows."""
     table, columns = catalog.known_as(child.table), as_tuple(child.column)
     check_columns(catalog, child.table, *columns)
@@ -49,9 +51,9 @@ def _child_link(catalog: Catalog, parent: str, key: tuple[str, ...], child: Chil
 
     for one in to_parent:
         if set(columns) == set(one.columns):
-            return Link(table, one.columns, parent, one.referred, child.where, enforced(one))
+            return TableLink(table, one.columns, parent, one.referred, child.where, enforced(one))
 
-    link = Link(table, columns, parent, key, child.where, enforced=False)
+    link = TableLink(table, columns, parent, key, child.where, enforced=False)
     if len(columns) != len(key):
         raise _mismatch(link, to_parent)
     for whole in catalog.partition_of(parent):
@@ -80,7 +82,7 @@ def _child_link(catalog: Catalog, parent: str, key: tuple[str, ...], child: Chil
     return replace(link, as_text=tuple(as_text))
 
 
-def _check_polymorphic(catalog: Catalog, link: Link) -> None:
+def _check_polymorphic(catalog: SchemaCatalog, link: TableLink) -> None:
     """Require a polymorphic child's condition to test its type column, unless it is an explicit ``true``."""
     where = (link.where or "").lower()
     for column in () if where == "true" else link.columns:
@@ -92,7 +94,7 @@ def _check_polymorphic(catalog: Catalog, link: Link) -> None:
             raise ConfigError(what, param="children", hint=hint)
 
 
-def _mismatch(link: Link, candidates: Sequence[ForeignKey], alternative: str = "") -> ConfigError:
+def _mismatch(link: TableLink, candidates: Sequence[ForeignKey], alternative: str = "") -> ConfigError:
     hint = f"list the columns that contain the primary key of {link.parent}, in the same order"
     for key in candidates[:1]:
         columns = [own for own, referred in key.pairs if (referred,) == link.referred] or key.columns
@@ -101,7 +103,7 @@ def _mismatch(link: Link, candidates: Sequence[ForeignKey], alternative: str = "
     return ConfigError(f"{what}: unrelated rows would be deleted", param="children", hint=hint + alternative)
 
 
-def tenant_path(catalog: Catalog, policy: RetentionPolicy, path: Sequence[Link] = ()) -> TenantPath | None:
+def tenant_path(catalog: SchemaCatalog, policy: RetentionPolicy, path: Sequence[TableLink] = ()) -> TenantPath | None:
     """Return the foreign keys that lead from a policy's table to its tenant column, or None if it has no tenants.
 
     If ``path`` is given, start from the child table at its end.
@@ -114,7 +116,7 @@ def tenant_path(catalog: Catalog, policy: RetentionPolicy, path: Sequence[Link] 
         check_columns(catalog, table, column)
         keys = [one for one in catalog.of(table) if column in one.columns]
         keys = [one for one in keys if len(one.columns) == 1] or keys
-        found = {Link(table, one.columns, one.to, one.referred) for one in keys}
+        found = {TableLink(table, one.columns, one.to, one.referred) for one in keys}
         if len(found) != 1:
             what = f"tenant.via needs exactly one foreign key on {table}.{column}, but there are {len(found)}"
             raise ConfigError(what, param="tenant", hint="name a foreign-key column, or set tenant = false")

@@ -11,9 +11,9 @@ from sqlalchemy import ColumnElement, Connection, and_
 
 from redrive.cleanup.columns import TEXT, condition, is_typed, quoted, split_name
 from redrive.cleanup.explain import explain
-from redrive.cleanup.graph import Graph, Link
+from redrive.cleanup.graph import Graph, TableLink
 from redrive.cleanup.hold_check import FAR, NOBODY, Problem
-from redrive.cleanup.references import Catalog
+from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.scope import Scope
 from redrive.cleanup.tables import dialect_of, statement
@@ -36,7 +36,7 @@ class _Update(NamedTuple):
     fix: str
 
 
-def obstacles(catalog: Catalog, rows: Rows) -> list[Problem]:
+def obstacles(catalog: SchemaCatalog, rows: Rows) -> list[Problem]:
     """Report the publications, rules, triggers and constraints that obstruct a sweep, in any table that it changes."""
     graph, policy = rows.graph, rows.policy
     changes = [(graph.root.table, "DELETE" if policy.deletes else "UPDATE")]
@@ -51,7 +51,7 @@ def obstacles(catalog: Catalog, rows: Rows) -> list[Problem]:
     return list(dict.fromkeys(problems))
 
 
-def _interceptions(catalog: Catalog, table: str, event: str) -> Iterator[Problem]:
+def _interceptions(catalog: SchemaCatalog, table: str, event: str) -> Iterator[Problem]:
     """Report the publications, rules and triggers that prevent a DELETE or UPDATE."""
     db, verb = catalog.db, event.lower()
     parameters = {"name": quoted(table) if catalog.is_postgres else table, "event": event}
@@ -86,7 +86,7 @@ def _own_update(graph: Graph) -> Iterator[_Update]:
         yield _Update(graph.root.table, {name: constant(name, 1)}, condition(policy.where), "soft_delete", fix)
 
 
-def _reset(catalog: Catalog, link: Link) -> _Update:
+def _reset(catalog: SchemaCatalog, link: TableLink) -> _Update:
     """Describe the update that an ON DELETE SET NULL or SET DEFAULT key makes."""
     db, (schema, table) = catalog.db, split_name(link.table)
     actions = {key.action for key in catalog.to(link.parent) if (key.table, key.columns) == (link.table, link.columns)}
@@ -101,7 +101,7 @@ def _reset(catalog: Catalog, link: Link) -> _Update:
     return _Update(link.table, values, referring, f"ON DELETE {action} from {link.parent}", fix)
 
 
-def _reset_columns(catalog: Catalog, link: Link) -> list[str]:
+def _reset_columns(catalog: SchemaCatalog, link: TableLink) -> list[str]:
     """Return the columns that a foreign key resets. Since PostgreSQL 15, it may list a subset of its columns."""
     parameters = {"name": quoted(link.table), "columns": list(link.columns)}
     definitions = catalog.db.scalars(statement("foreign_key_definitions"), parameters) if catalog.is_postgres else ()
@@ -109,7 +109,7 @@ def _reset_columns(catalog: Catalog, link: Link) -> list[str]:
     return subset[1].replace('"', "").split(", ") if subset else list(link.columns)
 
 
-def _violations(catalog: Catalog, graph: Graph, update: _Update) -> Iterator[Problem]:
+def _violations(catalog: SchemaCatalog, graph: Graph, update: _Update) -> Iterator[Problem]:
     """Report the NOT NULL and CHECK constraints that an update violates."""
     for name in sorted(catalog.required(update.table) & set(update.values)):
         if update.values[name] is None:
@@ -148,7 +148,7 @@ def _evaluate(db: Connection, graph: Graph, update: _Update, columns: list[str],
     return sampled, violating
 
 
-def _duplicates(catalog: Catalog, graph: Graph) -> Iterator[Problem]:
+def _duplicates(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
     """Report unique keys that cannot contain the same replacement value in many anonymised rows."""
     table, values = graph.root.table, dict(graph.policy.anonymise)
     for key in catalog.unique_keys(table) if values else ():

@@ -8,10 +8,10 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from redrive.cleanup.admission import Partition
+from redrive.cleanup.admission import SweepPartition
 from redrive.cleanup.archive_tables import OUTBOX
 from redrive.cleanup.claims import claim, next_due
-from redrive.cleanup.target import Target
+from redrive.cleanup.target import SweptDatabase
 from redrive.errors import RedriveError
 
 _log = logging.getLogger("redrive.cleanup")
@@ -28,7 +28,7 @@ class JobQueue(NamedTuple):
     """Enqueues prepared jobs idempotently."""
 
 
-def relay_next(target: Target, policies: Collection[str], queue: JobQueue) -> bool:
+def relay_next(target: SweptDatabase, policies: Collection[str], queue: JobQueue) -> bool:
     """Enqueue the jobs of one outbox entry whose handler is registered. Returns whether there was such an entry.
 
     A job that the ledger would reject stays in the outbox, without delaying the others.
@@ -41,7 +41,7 @@ def relay_next(target: Target, policies: Collection[str], queue: JobQueue) -> bo
         entry = claim(db, OUTBOX, policies, runnable)
     if entry is None:
         return False
-    tenant = Partition(entry.policy, entry.sweep, 0, 0, entry.tenant).label
+    tenant = SweepPartition(entry.policy, entry.sweep, 0, 0, entry.tenant).label
     jobs, rejected, problem = [], {}, ""
     for key, payload in entry.payloads.items():
         try:

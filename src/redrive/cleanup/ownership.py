@@ -11,10 +11,10 @@ from dataclasses import replace
 from typing import Final
 
 from redrive.cleanup.columns import has_columns
-from redrive.cleanup.graph import Link, Node, OwnerStep
+from redrive.cleanup.graph import Node, OwnerStep, TableLink
 from redrive.cleanup.links import declared_path, lineages
 from redrive.cleanup.policy import RetentionPolicy, as_tuple
-from redrive.cleanup.references import Catalog
+from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.validation import check_columns
 from redrive.errors import ConfigError
 
@@ -27,7 +27,7 @@ class Ownership:
 
     def __init__(
         self,
-        catalog: Catalog,
+        catalog: SchemaCatalog,
         policy: RetentionPolicy,
         peers: Sequence[RetentionPolicy],
         has_holds: Callable[[str], bool],
@@ -41,7 +41,7 @@ class Ownership:
             table, _, column = name.rpartition(".")
             check_columns(catalog, table or policy.table, column)
             self._excluded.append((table or policy.table, column))
-        self._links: dict[str, dict[Link, bool]] = {}
+        self._links: dict[str, dict[TableLink, bool]] = {}
         self._inherits: dict[str, bool] = {}
         self._steps = 0
 
@@ -54,7 +54,7 @@ class Ownership:
             if step.recursive or not (node.path and self._same(step.links[0], node.path[-1])):
                 yield from self._extend((step,))
 
-    def _same(self, link: Link, other: Link) -> bool:
+    def _same(self, link: TableLink, other: TableLink) -> bool:
         return set(link.pairs) == set(other.pairs) and link.parent in self._catalog.parts(other.parent)
 
     def _extend(self, path: tuple[OwnerStep, ...]) -> Iterator[tuple[OwnerStep, ...]]:
@@ -104,21 +104,21 @@ class Ownership:
             self._inherits[table] = any(map(self._has_holds, reached))
         return self._inherits[table]
 
-    def _links_from(self, table: str) -> dict[Link, bool]:
+    def _links_from(self, table: str) -> dict[TableLink, bool]:
         """Return the links from a table to its owners, and for each whether deleting the owner deletes the row."""
         if table not in self._links:
-            links: dict[Link, bool] = {}
+            links: dict[TableLink, bool] = {}
             for key in self._catalog.of(table):
                 if not self._catalog.resets(key):
-                    links[Link(table, key.columns, key.to, key.referred)] = key.action == "CASCADE"
+                    links[TableLink(table, key.columns, key.to, key.referred)] = key.action == "CASCADE"
             for link in self._declared_links(table):
-                unconditional = Link(table, link.columns, link.parent, link.referred)
+                unconditional = TableLink(table, link.columns, link.parent, link.referred)
                 if link.where is None or unconditional not in links:
                     links[link] = True
             self._links[table] = {link: deletes for link, deletes in links.items() if not self._is_excluded(link)}
         return self._links[table]
 
-    def _declared_links(self, table: str) -> Iterator[Link]:
+    def _declared_links(self, table: str) -> Iterator[TableLink]:
         catalog = self._catalog
         for policy, lineage in self._declared:
             if catalog.overlap(lineage[-1].table, table) and (
@@ -127,7 +127,7 @@ class Ownership:
             ):
                 yield replace(declared_path(catalog, policy, lineage)[-1], table=table)
 
-    def _is_excluded(self, link: Link) -> bool:
+    def _is_excluded(self, link: TableLink) -> bool:
         return any(
             column in link.columns and self._catalog.overlap(table, link.table) for table, column in self._excluded
         )

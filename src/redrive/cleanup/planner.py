@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 
 from redrive.cleanup.columns import quoted, split_name
 from redrive.cleanup.explain import explain, plan_nodes
-from redrive.cleanup.references import Catalog
+from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.rows import Asked
 from redrive.cleanup.tables import statement
 
@@ -37,7 +37,7 @@ class Index(NamedTuple):
 class Planner:
     """The indexes and query plans of one database. A partitioned table is examined one partition at a time."""
 
-    def __init__(self, catalog: Catalog) -> None:
+    def __init__(self, catalog: SchemaCatalog) -> None:
         self._catalog = catalog
         self._indexes: dict[str, list[Index]] = {}
 

@@ -11,7 +11,7 @@ import sqlalchemy as sa
 from redrive.cleanup.columns import split_name, table_of
 from redrive.cleanup.hold_check import Problem
 from redrive.cleanup.naming import named, singular, snake
-from redrive.cleanup.references import Catalog
+from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.target import in_the_way
 
@@ -33,7 +33,7 @@ class TypeColumn(NamedTuple):
     """The sampled value that names the parent table, if there is one."""
 
 
-def polymorphic_problems(catalog: Catalog, rows: Rows) -> Iterator[Problem]:
+def polymorphic_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
     """Report children without a foreign key that also contain rows of other parents, which would be deleted too."""
     for link in dict.fromkeys(node.path[-1] for node in rows.graph.nodes[1:]):
         where = (link.where or "").lower()
@@ -50,7 +50,7 @@ def polymorphic_problems(catalog: Catalog, rows: Rows) -> Iterator[Problem]:
                 yield True, what, f'{hint}, or where = "true" if all rows refer to {link.parent}'
 
 
-def polymorphic_references(catalog: Catalog, table: str, parent: str) -> Iterator[tuple[str, TypeColumn]]:
+def polymorphic_references(catalog: SchemaCatalog, table: str, parent: str) -> Iterator[tuple[str, TypeColumn]]:
     """Yield each ID column of a table that may refer to ``parent``, with the type column that names ``parent``."""
     ids = named(_unconstrained(catalog, table, parent), rf".+{_ID}")
     for kind in type_columns(catalog, table, parent) if ids else ():
@@ -59,7 +59,7 @@ def polymorphic_references(catalog: Catalog, table: str, parent: str) -> Iterato
             yield from ((name, kind) for name in paired or ids)
 
 
-def type_columns(catalog: Catalog, table: str, parent: str) -> list[TypeColumn]:
+def type_columns(catalog: SchemaCatalog, table: str, parent: str) -> list[TypeColumn]:
     """Return the columns whose values name tables, followed by those that are only named like a type column."""
     tables = {singular(name) for name in sa.inspect(catalog.db).get_table_names(split_name(parent)[0])}
     own, columns = singular(split_name(parent)[1]), {}
@@ -73,7 +73,7 @@ def type_columns(catalog: Catalog, table: str, parent: str) -> list[TypeColumn]:
     return list(columns.values())
 
 
-def _unconstrained(catalog: Catalog, table: str, parent: str) -> list[str]:
+def _unconstrained(catalog: SchemaCatalog, table: str, parent: str) -> list[str]:
     """Return the columns that have no foreign key, and that are not named after ``parent`` as ``note_id`` is."""
     constrained = {name for key in catalog.of(table) for name in key.columns}
     own = singular(split_name(parent)[1])
@@ -90,7 +90,7 @@ def _stems(value: str) -> set[str]:
     return {singular(value), singular(re.split(r"[.:\\]", value)[-1])}
 
 
-def _sample(catalog: Catalog, table: str) -> dict[str, list[str]]:
+def _sample(catalog: SchemaCatalog, table: str) -> dict[str, list[str]]:
     """Return the distinct values of each text column that contains nothing but identifiers."""
     names = [name for name, kind in catalog.columns(table).items() if isinstance(kind, sa.String)]
     columns = table_of(table, dict.fromkeys(names, sa.Text())).c

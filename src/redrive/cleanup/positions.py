@@ -15,7 +15,7 @@ from sqlalchemy import Connection
 from redrive.cleanup.batch import RESUMABLE, without_positions
 from redrive.cleanup.report import latest_complete
 from redrive.cleanup.tables import PARTITION, SWEEP, admit_alone
-from redrive.cleanup.target import Target, error_summary
+from redrive.cleanup.target import SweptDatabase, error_summary
 
 PAGE: Final = 1000
 """Partitions updated per transaction."""
@@ -27,7 +27,7 @@ _HAS_POSITION: Final = sa.or_(
 _log = logging.getLogger("redrive.cleanup")
 
 
-def erase_earlier(target: Target, policy: str, due_at: int) -> None:
+def erase_earlier(target: SweptDatabase, policy: str, due_at: int) -> None:
     """Erase the positions left in a policy's sweeps before ``due_at``. After an error, the next call continues.
 
     A partition normally erases its own when it finishes. This covers partitions that an earlier release finished, and
@@ -48,7 +48,7 @@ def erase_earlier(target: Target, policy: str, due_at: int) -> None:
         _log.warning("cannot erase row keys from earlier sweeps of %s: %s", policy, error_summary(exc))
 
 
-def _erase(target: Target, sweep: Any, *, is_obsolete: bool) -> None:
+def _erase(target: SweptDatabase, sweep: Any, *, is_obsolete: bool) -> None:
     """Erase the positions of a sweep's finished partitions and, if it ``is_obsolete``, of its stopped ones."""
     part = PARTITION.c
     erasable: Any = part.result.not_in(RESUMABLE)

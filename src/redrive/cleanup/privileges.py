@@ -15,7 +15,7 @@ from redrive.cleanup.policy import Child, Holds, RetentionPolicy, as_tuple
 from redrive.cleanup.tables import HOLD_CHANGE, PARTITION, RECEIPT, SWEEP, statement
 
 
-class Need(NamedTuple):
+class RequiredPrivilege(NamedTuple):
     """A privilege on a table. If ``columns`` is empty, a grant on any column is enough."""
 
     table: str
@@ -24,7 +24,7 @@ class Need(NamedTuple):
     columns: tuple[str, ...] = ()
 
 
-def missing(db: Connection, needs: Iterable[Need]) -> list[Problem]:
+def missing(db: Connection, needs: Iterable[RequiredPrivilege]) -> list[Problem]:
     """Return one problem for each missing privilege, with its GRANT statement as the hint."""
     if db.dialect.name != "postgresql":
         return []
@@ -38,48 +38,58 @@ def missing(db: Connection, needs: Iterable[Need]) -> list[Problem]:
     return list(found.values())
 
 
-def to_resolve(owner: RetentionPolicy | Child) -> Iterator[Need]:
+def to_resolve(owner: RetentionPolicy | Child) -> Iterator[RequiredPrivilege]:
     """Yield the SELECT privileges needed to inspect a policy's table, its legal hold tables and its child tables."""
-    yield Need(owner.table, "SELECT", "find expired rows")
+    yield RequiredPrivilege(owner.table, "SELECT", "find expired rows")
     for holds in owner.holds if isinstance(owner, Child) else owner.all_holds:
         if isinstance(holds, Holds):
-            yield Need(holds.table, "SELECT", "read legal holds")
+            yield RequiredPrivilege(holds.table, "SELECT", "read legal holds")
     for child in owner.children:
         yield from to_resolve(child)
 
 
-def to_count(graph: Graph) -> Iterator[Need]:
+def to_count(graph: Graph) -> Iterator[RequiredPrivilege]:
     """Yield the privileges needed to count a policy's rows."""
     policy = graph.policy
     for node in graph.affected_nodes:
         columns = node.path[-1].columns if node.path else (*graph.key, *policy.age_columns)
-        yield Need(node.table, "SELECT", "find expired rows", columns)
-        yield from (Need(one.link.table, "SELECT", "find references", one.link.columns) for one in node.references)
+        yield RequiredPrivilege(node.table, "SELECT", "find expired rows", columns)
+        yield from (
+            RequiredPrivilege(one.link.table, "SELECT", "find references", one.link.columns) for one in node.references
+        )
         for path in graph.tenant_paths(node):
-            yield from (Need(link.parent, "SELECT", "look up tenants", link.referred) for link in path.links)
-    yield from (Need(link.parent, "SELECT", "find inherited holds", link.referred) for link in graph.owner_links)
+            yield from (
+                RequiredPrivilege(link.parent, "SELECT", "look up tenants", link.referred) for link in path.links
+            )
+    yield from (
+        RequiredPrivilege(link.parent, "SELECT", "find inherited holds", link.referred) for link in graph.owner_links
+    )
     if policy.tenants is not None:
-        yield Need(policy.tenants.table, "SELECT", "look up tenants", (policy.tenants.column,))
-    yield from (Need(guard.table, "SELECT", "find protected rows") for guard in graph.guards)
+        yield RequiredPrivilege(policy.tenants.table, "SELECT", "look up tenants", (policy.tenants.column,))
+    yield from (RequiredPrivilege(guard.table, "SELECT", "find protected rows") for guard in graph.guards)
 
 
-def to_sweep(graph: Graph) -> Iterator[Need]:
+def to_sweep(graph: Graph) -> Iterator[RequiredPrivilege]:
     """Yield the privileges needed to run a sweep. Those that a custom function needs are unknown."""
     policy = graph.policy
     yield from to_count(graph)
     if not policy.deletes:
         columns = (*dict(policy.anonymise), *as_tuple(policy.soft_delete))
-        yield Need(policy.table, "UPDATE", "change expired rows", columns)
+        yield RequiredPrivilege(policy.table, "UPDATE", "change expired rows", columns)
     elif policy.function is None:
-        yield Need(policy.table, "DELETE", "delete expired rows")
+        yield RequiredPrivilege(policy.table, "DELETE", "delete expired rows")
     if policy.function is None:
-        yield from (Need(node.table, "DELETE", "delete child rows") for node in graph.deletion_order)
-    yield from (Need(table, "UPDATE", "lock rows") for table in graph.locked_tables())
+        yield from (RequiredPrivilege(node.table, "DELETE", "delete child rows") for node in graph.deletion_order)
+    yield from (RequiredPrivilege(table, "UPDATE", "lock rows") for table in graph.locked_tables())
     for table in (SWEEP, PARTITION):
-        yield from (Need(table.name, privilege, "record progress") for privilege in ("SELECT", "INSERT", "UPDATE"))
-    yield from (Need(RECEIPT.name, privilege, "write and verify receipts") for privilege in ("SELECT", "INSERT"))
+        yield from (
+            RequiredPrivilege(table.name, privilege, "record progress") for privilege in ("SELECT", "INSERT", "UPDATE")
+        )
+    yield from (
+        RequiredPrivilege(RECEIPT.name, privilege, "write and verify receipts") for privilege in ("SELECT", "INSERT")
+    )
     if graph.guards:
-        yield Need(HOLD_CHANGE.name, "SELECT", "read hold versions")
+        yield RequiredPrivilege(HOLD_CHANGE.name, "SELECT", "read hold versions")
     for table in archive_tables.tables_for(policy):
         for privilege in ("SELECT", "INSERT", "UPDATE", "DELETE"):
-            yield Need(table.name, privilege, "store archived rows and pending jobs")
+            yield RequiredPrivilege(table.name, privilege, "store archived rows and pending jobs")

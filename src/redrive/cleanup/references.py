@@ -48,7 +48,7 @@ class ForeignKey:
         return set(zip(self.columns, self.referred, strict=True))
 
 
-class Catalog:
+class SchemaCatalog:
     """Cached reflection over one connection. Methods accept any spelling of a table name that the database accepts."""
 
     def __init__(self, db: Connection) -> None:

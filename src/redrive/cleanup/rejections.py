@@ -26,7 +26,7 @@ MAX_CAUSES: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
-class Rejections:
+class RejectedRows:
     """The rows skipped in a partition's current pass. Stored in its ``bounds``, so that they outlast an attempt."""
 
     count: int = 0
@@ -43,9 +43,9 @@ class Rejections:
     def stored_in(self, bounds: Mapping[str, Any]) -> dict[str, Any]:
         """Return a partition's bounds with these rejections."""
         others = {name: value for name, value in bounds.items() if name != "rejections"}
-        return others if self == Rejections() else {**others, "rejections": asdict(self)}
+        return others if self == RejectedRows() else {**others, "rejections": asdict(self)}
 
-    def plus(self, cause: str) -> Rejections:
+    def plus(self, cause: str) -> RejectedRows:
         """Count one more rejected row."""
         causes = list(dict.fromkeys((*self.causes, cause)))[:MAX_CAUSES]
         return replace(self, count=self.count + 1, consecutive=self.consecutive + 1, causes=causes)

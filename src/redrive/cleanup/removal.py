@@ -24,7 +24,7 @@ class NotDone(Exception):
     """The policy's function did not remove all the rows that it was given."""
 
 
-class Removed(NamedTuple):
+class RemovedRows(NamedTuple):
     """The rows removed by one batch."""
 
     chosen: int
@@ -54,7 +54,7 @@ def first_statement(
 
 def remove(
     db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str, sweep: str = ""
-) -> Removed:
+) -> RemovedRows:
     """Apply the policy's action to the next removable rows.
 
     With ``archive`` or ``after_delete``, also record them under the ID ``sweep``, which is then required.
@@ -73,14 +73,14 @@ def remove(
 
 def _remove(
     db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str, sweep: str
-) -> Removed:
+) -> RemovedRows:
     asked = db.execute(*first_statement(db, rows, policy, scope, size, secret))
     if rows.graph.single_statement and not tables_for(policy):
         chosen, last, count, ids, due = asked.one()
-        return Removed(chosen, last, count, ids or "", due=due)
+        return RemovedRows(chosen, last, count, ids or "", due=due)
     found = asked.all()
     if not found:
-        return Removed(0, None, 0, "")
+        return RemovedRows(0, None, 0, "")
     keys, children = [key_of(place[1:]) for place in found], 0
     if rows.graph.is_postgres and not rows.graph.single_statement:
         for lock in rows.locks:
@@ -99,7 +99,7 @@ def _remove(
         if not policy.deletes and keys:
             restored = set(_keys(db, rows.there(scope, keys=keys)))  # by one of the application's triggers
             keys = [key for key in keys if key not in restored]
-    return Removed(len(found), list(found[-1]), len(keys), keyed_digest(secret, keys), children)
+    return RemovedRows(len(found), list(found[-1]), len(keys), keyed_digest(secret, keys), children)
 
 
 def _remove_with_children(

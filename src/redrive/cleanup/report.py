@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.archive_report import ArchiveView
-from redrive.cleanup.batch import BLOCKED, FAILING, RESUMABLE, Result, chained
+from redrive.cleanup.batch import BLOCKED, FAILING, RESUMABLE, PartitionResult, chained
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rows import Rows, Scope
 from redrive.cleanup.tables import PARTITION, RECEIPT, SWEEP
@@ -125,7 +125,7 @@ class TenantView(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Proof(Record):
+class ReceiptVerification(Record):
     """The result of verifying a sweep's receipts."""
 
     sweep: str
@@ -157,7 +157,7 @@ def view(db: Connection, row: Any) -> SweepView:
     part = PARTITION.c
     columns = (part.deleted, part.children, part.held, part.narrowed, BLOCKED)
     sums = [sa.func.coalesce(sa.func.sum(column), 0) for column in columns]
-    off = sa.func.count().filter(part.result == Result.DISABLED)
+    off = sa.func.count().filter(part.result == PartitionResult.DISABLED)
     counts = sa.select(sa.func.max(part.ended_at), sa.func.count(part.result), off, *sums)
     last, done, disabled, *totals = db.execute(counts.where(part.sweep == row.sweep)).one()
     deleted, children, held, narrowed, blocked = map(int, totals)
@@ -201,7 +201,7 @@ def last_complete(db: Connection, policy: str) -> int | None:
 def latest_complete(db: Connection, policy: str) -> Any:
     """Return the row of a policy's latest complete sweep, or None."""
     part = PARTITION.c
-    left_rows = sa.or_(part.result.is_(None), part.result == Result.DISABLED, BLOCKED > 0)
+    left_rows = sa.or_(part.result.is_(None), part.result == PartitionResult.DISABLED, BLOCKED > 0)
     complete = sa.select(SWEEP).where(
         SWEEP.c.policy == policy,
         SWEEP.c.admitted_at.is_not(None),
@@ -257,7 +257,7 @@ def tenants(
         yield TenantView(tenant, worst.state, *counts, problem, worst.part.delivery, failed, *by, blocked)
 
 
-class _Stands(NamedTuple):
+class _PartitionStatus(NamedTuple):
     """A partition's state, with its held and remaining rows."""
 
     state: str
@@ -267,17 +267,17 @@ class _Stands(NamedTuple):
     blocked: int
 
 
-def _stands(db: Connection, rows: Rows | None, cutoff_at: int, part: Any, standing: Standing) -> _Stands:
+def _stands(db: Connection, rows: Rows | None, cutoff_at: int, part: Any, standing: Standing) -> _PartitionStatus:
     """Return a partition's recorded counts, or count its rows now if it is unfinished."""
     state = part.result or standing(part.delivery)
     if part.result not in _UNFINISHED or rows is None:
         blocked = part.bounds.get("blocked", 0)
-        return _Stands("blocked" if blocked else state, part, part.held, blocked, blocked)
+        return _PartitionStatus("blocked" if blocked else state, part, part.held, blocked, blocked)
     counts = rows.count(db, Scope.of(part.bounds, cutoff_at))
-    return _Stands(state, part, counts.held, counts.free + counts.blocked, counts.blocked)
+    return _PartitionStatus(state, part, counts.held, counts.free + counts.blocked, counts.blocked)
 
 
-def prove(db: Connection, sweep: str) -> Proof:
+def prove(db: Connection, sweep: str) -> ReceiptVerification:
     """Recompute each partition's receipt chain and totals."""
     listed = row_of(db, sweep).partitions
     receipts, deleted, problems, whole = 0, 0, list[str](), hashlib.sha256(sweep.encode())
@@ -294,7 +294,7 @@ def prove(db: Connection, sweep: str) -> Proof:
         receipts, deleted = receipts + len(mine), deleted + sum(one.deleted for one in mine)
         whole.update(part.digest.encode())
     problems += [*_missing(expected, listed + 1), *_orphaned(db, sweep)]
-    return Proof(sweep, receipts, deleted, whole.hexdigest(), tuple(problems))
+    return ReceiptVerification(sweep, receipts, deleted, whole.hexdigest(), tuple(problems))
 
 
 def _missing(expected: int, found: int) -> Iterable[str]:

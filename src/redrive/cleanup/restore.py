@@ -20,14 +20,14 @@ from redrive.cleanup.archive_format import (
 from redrive.cleanup.archive_index import ArchiveIndex
 from redrive.cleanup.archive_report import batches, layouts, record_text, selection
 from redrive.cleanup.archive_tables import ARCHIVE
-from redrive.cleanup.batch import Result
+from redrive.cleanup.batch import PartitionResult
 from redrive.cleanup.links import lineages
 from redrive.cleanup.policy import RetentionPolicy, last_name
 from redrive.cleanup.restore_batch import BatchRestore
 from redrive.cleanup.restore_schema import LiveSchema, RestoreOptions
 from redrive.cleanup.scope import ALL_ROWS
 from redrive.cleanup.tables import PARTITION, SWEEP
-from redrive.cleanup.target import LONG_MS, PATIENT_MS, Target
+from redrive.cleanup.target import LONG_MS, PATIENT_MS, SweptDatabase
 from redrive.errors import Conflict
 from redrive.ledger.records import Record
 
@@ -83,7 +83,7 @@ class RestoreReport(Record):
 
 
 def stop_partitions(
-    target: Target, sweep: str, tenants: Collection[str] | None, policies: Collection[str], now: int
+    target: SweptDatabase, sweep: str, tenants: Collection[str] | None, policies: Collection[str], now: int
 ) -> int:
     """Cancel the unfinished partitions that could delete the restored rows, and return their number.
 
@@ -98,7 +98,7 @@ def stop_partitions(
         if (starting := db.scalar(running.where(SWEEP.c.admitted_at.is_(None)).limit(1))) is not None:
             hint = f"try again when it has started, or run: redrive sweep cancel {starting} --reason TEXT"
             raise Conflict(f"{starting} is starting, and could delete the restored rows", param="sweep", hint=hint)
-        ended = {"result": Result.CANCELLED, "ended_at": now, "problem": f"stopped by a restore of {sweep}"}
+        ended = {"result": PartitionResult.CANCELLED, "ended_at": now, "problem": f"stopped by a restore of {sweep}"}
         return db.execute(sa.update(PARTITION).where(*unfinished).values(**ended)).rowcount
 
 
@@ -109,7 +109,7 @@ class Restore:
     """
 
     def __init__(
-        self, target: Target, policy: RetentionPolicy, sweep: str, options: RestoreOptions, *, preview: bool
+        self, target: SweptDatabase, policy: RetentionPolicy, sweep: str, options: RestoreOptions, *, preview: bool
     ) -> None:
         self._target, self._sweep, self._preview = target, sweep, preview
         self._policy, self._options = policy, options

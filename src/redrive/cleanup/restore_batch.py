@@ -21,7 +21,7 @@ from redrive.cleanup.archive_format import (
 )
 from redrive.cleanup.archive_index import ArchivedBatch, ArchiveIndex
 from redrive.cleanup.columns import quoted
-from redrive.cleanup.graph import Link, TenantPath
+from redrive.cleanup.graph import TableLink, TenantPath
 from redrive.cleanup.references import ForeignKey
 from redrive.cleanup.restore_schema import ConflictKind, LiveSchema, reference_key
 from redrive.cleanup.row_tenants import tenant_sql
@@ -143,12 +143,12 @@ class BatchRestore:
     def _find_replaced_parents(self, parts: Iterable[Part]) -> None:
         for part in parts:
             for key in self._schema.other_parents(part.layout):
-                link = Link(part.layout.table, key.columns, key.to, key.referred)
+                link = TableLink(part.layout.table, key.columns, key.to, key.referred)
                 for index, (kind, cause) in self._reused_keys(part, link).items():
                     detail = f"{', '.join(key.columns)} refers to a row of {key.to} {cause}"
                     self._reject([part.records[index]], (link.table, kind, detail))
 
-    def _reused_keys(self, part: Part, link: Link) -> dict[int, tuple[ConflictKind, str]]:
+    def _reused_keys(self, part: Part, link: TableLink) -> dict[int, tuple[ConflictKind, str]]:
         """Return the rows for which ``link`` now leads to a different row than it did, each with the evidence.
 
         A key has been reused if the row that had it is in a later archive, or if it now belongs to another tenant.
@@ -240,7 +240,7 @@ class BatchRestore:
         table, row_key = resets.layout.table, tuple(resets.layout.row_key or ())
         if not set(row_key) <= set(self._schema.columns[table]):
             return resets
-        reused = self._reused_keys(resets, Link(table, row_key, table, row_key))
+        reused = self._reused_keys(resets, TableLink(table, row_key, table, row_key))
         return replace(resets, rows=[row for index, row in enumerate(resets.rows) if index not in reused])
 
     def _insert(self, part: Part) -> None:

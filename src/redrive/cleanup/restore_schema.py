@@ -18,7 +18,7 @@ from redrive.cleanup.archive_format import (
 )
 from redrive.cleanup.graph import TenantPath
 from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.references import Catalog, ForeignKey
+from redrive.cleanup.references import ForeignKey, SchemaCatalog
 from redrive.cleanup.row_tenants import TenantLocator
 
 
@@ -54,7 +54,7 @@ class LiveSchema:
         self.unique_keys: dict[str, list[tuple[str, ...]]] = {}
         self.foreign_keys: dict[str, list[ForeignKey]] = {}
         self._referred: dict[str, set[tuple[str, tuple[str, ...]]]] = defaultdict(set)
-        catalog, layouts = Catalog(db), list(layouts)
+        catalog, layouts = SchemaCatalog(db), list(layouts)
         for table in {layout.table for layout in layouts}:
             self.columns[table] = live_columns(db, table)
             if self.columns[table]:

@@ -7,10 +7,10 @@ from typing import Final
 
 from redrive.cleanup.archive_format import escaped, identifier
 from redrive.cleanup.columns import quoted
-from redrive.cleanup.graph import Link, TenantPath
+from redrive.cleanup.graph import TableLink, TenantPath
 from redrive.cleanup.links import tenant_path
 from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.references import Catalog
+from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.tables import compose
 from redrive.errors import ConfigError
 
@@ -21,7 +21,7 @@ MAX_LINKS: Final = 4
 class TenantLocator:
     """Locates tenants by the policies' ``tenant`` options, then by the column's name, then through owning rows."""
 
-    def __init__(self, catalog: Catalog, policy: RetentionPolicy) -> None:
+    def __init__(self, catalog: SchemaCatalog, policy: RetentionPolicy) -> None:
         self._catalog = catalog
         self._column: str | None = None
         self._declared: dict[str, TenantPath] = {}
@@ -34,7 +34,7 @@ class TenantLocator:
 
     def path(self, table: str) -> TenantPath | None:
         """Return the shortest path from a table's rows to their tenant, or None if they seem to have none."""
-        catalog, routes = self._catalog, list[tuple[str, tuple[Link, ...]]]([(table, ())])
+        catalog, routes = self._catalog, list[tuple[str, tuple[TableLink, ...]]]([(table, ())])
         for name, links in routes:
             for declared, path in self._declared.items():
                 if catalog.overlap(declared, name):
@@ -43,7 +43,7 @@ class TenantLocator:
                 return TenantPath(links, str(self._column))
             for key in catalog.of(name) if len(links) < MAX_LINKS else ():
                 if not catalog.resets(key) and all(key.to != visited for visited, _ in routes):
-                    routes.append((key.to, (*links, Link(name, key.columns, key.to, key.referred))))
+                    routes.append((key.to, (*links, TableLink(name, key.columns, key.to, key.referred))))
         return None
 
 

@@ -23,9 +23,9 @@ from redrive.cleanup.graph import Graph, Node, OwnerStep
 from redrive.cleanup.joins import Test, joined, owners
 from redrive.cleanup.policy import Child, RetentionPolicy, as_tuple
 from redrive.cleanup.schema import read_schema
-from redrive.cleanup.scope import ALL_ROWS, Counts, Key, Place, Scope, Value
+from redrive.cleanup.scope import ALL_ROWS, ExpiredRowCounts, Key, Place, Scope, Value
 
-__all__ = ["Asked", "Counts", "Place", "Rows", "Scope", "Value"]
+__all__ = ["Asked", "ExpiredRowCounts", "Place", "Rows", "Scope", "Value"]
 
 _BYTES: Final = sa.LargeBinary()
 _LIMIT: Final = sa.bindparam("1limit", type_=sa.Integer())
@@ -224,17 +224,17 @@ class Rows:
         free = sa.func.count().filter(self.conditions.free)
         return sa.select(sa.func.count(), free).select_from(self._table).where(self.due(scope))
 
-    def count(self, db: Connection, scope: Scope) -> Counts:
+    def count(self, db: Connection, scope: Scope) -> ExpiredRowCounts:
         """Count the expired rows by outcome."""
         return self.as_counts(db.execute(*self.outcomes(scope)))
 
-    def as_counts(self, outcomes: Iterable[Sequence[int]]) -> Counts:
+    def as_counts(self, outcomes: Iterable[Sequence[int]]) -> ExpiredRowCounts:
         """Interpret the result of :meth:`outcomes`."""
         found = {row[0]: row[1] for row in outcomes}
         free, held, blocked = found.pop(_FREE, 0), found.pop(_HELD, 0), Counter[str]()
         for number, count in sorted(found.items()):
             blocked[self.conditions.blocked[number][0]] += count
-        return Counts(free, held, dict(blocked))
+        return ExpiredRowCounts(free, held, dict(blocked))
 
     @built_once
     def outcomes(self, scope: Scope) -> Any:

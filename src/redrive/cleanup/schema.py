@@ -11,11 +11,11 @@ from sqlalchemy import Connection
 from redrive._compat import lazy_names
 from redrive.cleanup import identifiers, validation
 from redrive.cleanup.columns import has_columns
-from redrive.cleanup.graph import Graph, Link, Node, Owner, OwnerStep, Protection, Reference, Retention, TenantPath
+from redrive.cleanup.graph import Graph, Node, Owner, OwnerStep, Protection, Reference, Retention, TableLink, TenantPath
 from redrive.cleanup.links import declared_path, tenant_path
 from redrive.cleanup.ownership import Ownership
 from redrive.cleanup.policy import Child, Holds, RetentionPolicy, RowHold, Via, as_tuple
-from redrive.cleanup.references import Catalog, ForeignKey, read_cascades
+from redrive.cleanup.references import ForeignKey, SchemaCatalog, read_cascades
 from redrive.errors import ConfigError
 
 MAX_NODES: Final = 500
@@ -26,7 +26,7 @@ def read_schema(db: Connection, policy: RetentionPolicy) -> Graph:
     """Build a policy's graph. Raises :class:`ConfigError` if the policy cannot run safely on this schema."""
     identifiers.ensure_registered(db)
     cascades = read_cascades(db)
-    return replace(_Builder(Catalog(db), policy).build(), cascades=cascades)
+    return replace(_Builder(SchemaCatalog(db), policy).build(), cascades=cascades)
 
 
 def guarded_tables(db: Connection, policy: RetentionPolicy) -> list[Holds]:
@@ -59,7 +59,7 @@ def _declarations(policy: RetentionPolicy, lineage: tuple[Child, ...] = ()) -> I
 
 
 class _Builder:
-    def __init__(self, catalog: Catalog, policy: RetentionPolicy) -> None:
+    def __init__(self, catalog: SchemaCatalog, policy: RetentionPolicy) -> None:
         validation.check_action(catalog, policy)
         validation.check_expiry(catalog, policy.table, policy)
         self._catalog = catalog
@@ -67,7 +67,7 @@ class _Builder:
         self._tenant = tenant_path(catalog, policy)
         self._peers = [peer for peer in policy.peers if self._policy_is_here(peer)]
         self._holds = [one for each in (policy, *self._peers) for one in _declarations(each) if self._hold_is_here(one)]
-        self._nullified: list[Link] = []
+        self._nullified: list[TableLink] = []
         self._size = 0
         self._resolved: dict[tuple[str, int], Protection] = {}
         self._ownership = Ownership(catalog, policy, self._peers, lambda table: bool(self._holds_on(table)))
@@ -113,7 +113,7 @@ class _Builder:
 
     # The tree
 
-    def _node(self, table: str, path: tuple[Link, ...], lineage: tuple[Child, ...] | None) -> Node:
+    def _node(self, table: str, path: tuple[TableLink, ...], lineage: tuple[Child, ...] | None) -> Node:
         """Build a node and its descendants. ``lineage`` is None for a table reached by a cascade."""
         self._size += 1
         if self._size > MAX_NODES:
@@ -146,7 +146,7 @@ class _Builder:
         node.children.append(self._node(path[-1].table, path, lineage))
         referred = path[-1].referred
         if not self._catalog.is_unique(node.table, referred):  # rows that share their children block each other
-            node.references.append(Reference(Link(node.table, referred, node.table, referred)))
+            node.references.append(Reference(TableLink(node.table, referred, node.table, referred)))
 
     def _incoming_keys(self, node: Node) -> Iterator[ForeignKey]:
         """Yield the foreign keys that refer to ``node``'s table.
@@ -166,7 +166,7 @@ class _Builder:
     def _add_foreign_key(self, node: Node, key: ForeignKey) -> None:
         catalog = self._catalog
         catalog.columns(key.table)
-        link = Link(key.table, key.columns, node.table, key.referred)
+        link = TableLink(key.table, key.columns, node.table, key.referred)
         followed = [
             child.path[-1]
             for child in node.children
@@ -185,7 +185,7 @@ class _Builder:
             node.references.append(Reference(link, is_hold, immediate=key.action == "RESTRICT", deferred=key.deferred))
 
     def _add_altered(self, node: Node, key: ForeignKey) -> None:
-        link = Link(key.table, key.columns, node.table, key.referred)
+        link = TableLink(key.table, key.columns, node.table, key.referred)
         altered = self._protected_node(key.table, (*node.path, link), declared=False)
         if altered.can_be_held:
             node.altered.append(altered)
@@ -220,7 +220,7 @@ class _Builder:
 
     # The rules that protect a node
 
-    def _protected_node(self, table: str, path: tuple[Link, ...], *, declared: bool) -> Node:
+    def _protected_node(self, table: str, path: tuple[TableLink, ...], *, declared: bool) -> Node:
         """Build a node with its own and its inherited legal holds."""
         self._catalog.columns(table)
         node = Node(table, path, declared)

@@ -45,7 +45,7 @@ class Scope:
         return self if place is None else replace(self, after=place)
 
 
-class Counts(NamedTuple):
+class ExpiredRowCounts(NamedTuple):
     """Expired rows by outcome. Each row is counted once, and a hold takes precedence over a block."""
 
     free: int

@@ -21,7 +21,7 @@ from redrive.cleanup.naming import HOLD, named, snake
 from redrive.cleanup.options import build
 from redrive.cleanup.policy import UNITS, RetentionPolicy, last_name
 from redrive.cleanup.polymorphic import polymorphic_references
-from redrive.cleanup.references import Catalog
+from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.rows import Rows
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.spelling import did_you_mean
@@ -63,13 +63,17 @@ def suggest(db: Connection, table: str, database: str | None = None, policies: S
     if table not in tables:
         hint = did_you_mean(table, tables, "use SCHEMA.TABLE, or --database if it is in another database")
         raise NotFound(f"there is no table {table}", param="table", hint=hint)
-    draft = _Draft(Catalog(db), table, [one for one in tables if not last_name(one).startswith("redrive_")], policies)
+    draft = _Draft(
+        SchemaCatalog(db), table, [one for one in tables if not last_name(one).startswith("redrive_")], policies
+    )
     policy = re.sub(r"[^a-z0-9]+", "_", snake(name)).strip("_")
     return draft.write(f"{policy}_rows" if policy == OWN_RETENTION else policy or "rows", database)
 
 
 class _Draft:
-    def __init__(self, catalog: Catalog, table: str, tables: list[str], policies: Sequence[RetentionPolicy]) -> None:
+    def __init__(
+        self, catalog: SchemaCatalog, table: str, tables: list[str], policies: Sequence[RetentionPolicy]
+    ) -> None:
         self._catalog = catalog
         self._table = table
         self._other_tables = [other for other in tables if other != table and not catalog.partition_of(other)]

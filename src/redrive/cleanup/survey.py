@@ -16,7 +16,7 @@ from redrive.cleanup.holds import flagged, open_holds
 from redrive.cleanup.joins import Test, among
 from redrive.cleanup.policy import Holds, RowHold
 from redrive.cleanup.rows import Rows, built_once
-from redrive.cleanup.scope import Counts, Scope
+from redrive.cleanup.scope import ExpiredRowCounts, Scope
 from redrive.cleanup.tenant_counts import count_each, run_each
 from redrive.ledger.records import Record
 
@@ -48,10 +48,10 @@ class HoldCount(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Survey:
+class SweepSurvey:
     """The effect of a sweep on the current data."""
 
-    counts: Counts
+    counts: ExpiredRowCounts
     tables: list[TableCount]
     """The swept table, followed by its descendants."""
     holds: list[HoldCount]
@@ -68,7 +68,7 @@ def scopes(db: Connection, rows: Rows, cutoff_at: int) -> Iterator[Scope]:
         last = tenants[-1][0]
 
 
-def survey(db: Connection, rows: Rows, cutoff_at: int) -> Survey:
+def survey(db: Connection, rows: Rows, cutoff_at: int) -> SweepSurvey:
     """Count the rows that a sweep would remove or keep. Reads every affected table in full."""
     graph, children, sources = rows.graph, _child_tables(rows), list(_sources(rows))
     free, held, blocked, sums = 0, 0, Counter[str](), Counter[str | _Source]()
@@ -91,7 +91,7 @@ def survey(db: Connection, rows: Rows, cutoff_at: int) -> Survey:
         for name in dict.fromkeys((graph.root.table, *children))
     ]
     holds = [HoldCount(one[0], str(one[1]), db.execute(_open(rows, one)).scalar_one(), sums[one]) for one in sources]
-    return Survey(Counts(free, held, dict(blocked)), tables, holds)
+    return SweepSurvey(ExpiredRowCounts(free, held, dict(blocked)), tables, holds)
 
 
 def _child_tables(rows: Rows) -> list[str]:

@@ -18,9 +18,9 @@ from redrive.access.declaration import get, operation, post
 from redrive.cleanup import archive_check, archive_report, confirmation, privileges
 from redrive.cleanup import ledger_retention as own
 from redrive.cleanup import report as evidence
-from redrive.cleanup.admission import CHUNK, Partition, Queue, admit, sweep_id
-from redrive.cleanup.batch import Result
-from redrive.cleanup.check import Finding, look
+from redrive.cleanup.admission import CHUNK, Queue, SweepPartition, admit, sweep_id
+from redrive.cleanup.batch import PartitionResult
+from redrive.cleanup.check import PolicyFinding, look
 from redrive.cleanup.cleaner import Cleaner
 from redrive.cleanup.explain import explain
 from redrive.cleanup.forecast import Forecast, forecast
@@ -30,14 +30,22 @@ from redrive.cleanup.lifecycle import Lifecycle
 from redrive.cleanup.monitor import Monitor
 from redrive.cleanup.policy import RetentionPolicy, last_name
 from redrive.cleanup.removal import first_statement
-from redrive.cleanup.report import Proof, Standing, SweepView, TenantView, awaits_confirmation, row_of, view
+from redrive.cleanup.report import (
+    ReceiptVerification,
+    Standing,
+    SweepView,
+    TenantView,
+    awaits_confirmation,
+    row_of,
+    view,
+)
 from redrive.cleanup.restore import Restore, RestoreReport, stop_partitions
 from redrive.cleanup.restore_schema import RestoreOptions
 from redrive.cleanup.rows import Scope, Value
 from redrive.cleanup.suggest import suggest
 from redrive.cleanup.survey import scopes
 from redrive.cleanup.tables import PARTITION, SWEEP, check_installed
-from redrive.cleanup.target import LONG_MS, PATIENT_MS, Target, Targets, explained
+from redrive.cleanup.target import LONG_MS, PATIENT_MS, SweptDatabase, SweptDatabases, explained
 from redrive.cleanup.tenant_counts import count_each
 from redrive.domain.actor import Role
 from redrive.domain.handlers import OWN_RETENTION
@@ -53,7 +61,7 @@ _log = logging.getLogger("redrive.cleanup")
 
 
 @dataclass(frozen=True, slots=True)
-class Due(Record):
+class TenantBacklog(Record):
     """One tenant's expired rows."""
 
     tenant: str
@@ -80,7 +88,7 @@ class Sweeps:
     def __init__(
         self,
         policies: Mapping[str, RetentionPolicy],
-        targets: Targets,
+        targets: SweptDatabases,
         ledger: Callable[[], Ledger],
         queue: Queue,
         standing: Standing,
@@ -199,10 +207,10 @@ class Sweeps:
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/findings", "check_policies"))
     @explained()
-    def check(self, policy: str | None = None, *, actor: str = "library") -> Sequence[Finding]:
+    def check(self, policy: str | None = None, *, actor: str = "library") -> Sequence[PolicyFinding]:
         """Check one policy, or all of them, against the live schema. See also :meth:`impact`."""
-        found: list[Finding] = []
-        checked: set[Target] = set()
+        found: list[PolicyFinding] = []
+        checked: set[SweptDatabase] = set()
         for rule in self._policies.values() if policy is None else [self._rule(policy)]:
             with self._targets.of(rule).trying() as db:
                 findings = list(look(db, rule))
@@ -235,7 +243,7 @@ class Sweeps:
     @operation(Role.VIEWER, "view sweeps")
     def plan(
         self, policy: str, at: datetime | None = None, after: str | None = None, *, actor: str = "library"
-    ) -> Iterator[Due]:
+    ) -> Iterator[TenantBacklog]:
         """Count each tenant's expired rows, optionally starting ``after`` a tenant. Deletes and locks no rows."""
         rule = self._rule(policy)
         target = self._targets.of(rule)
@@ -247,7 +255,7 @@ class Sweeps:
                 for scope in scopes(db, rows, cutoff_at):
                     if str(scope.tenant) > (after or "") and (counts := rows.count(db, scope)).due:
                         totals[str(scope.tenant)].update(eligible=counts.due, held=counts.held, blocked=counts.blocked)
-            yield from (Due(name, **totals[name]) for name in sorted(totals))
+            yield from (TenantBacklog(name, **totals[name]) for name in sorted(totals))
             return
         last: Value | None = after
         while True:
@@ -255,7 +263,7 @@ class Sweeps:
                 tenants = db.execute(*rows.tenants(last, cutoff_at, CHUNK)).all()
                 expired = (Scope(tenant, cutoff_at) for tenant, has_old_rows, _ in tenants if has_old_rows)
                 for scope, counts in count_each(db, rows, expired):
-                    yield Due(str(scope.tenant), counts.due, counts.held, counts.blocked)
+                    yield TenantBacklog(str(scope.tenant), counts.due, counts.held, counts.blocked)
             if not tenants:
                 return
             last = tenants[-1][0]
@@ -385,11 +393,11 @@ class Sweeps:
         """
         part = PARTITION.c
         columns = part.delivery, part.number, part.round, part.tenant, part.bounds
-        ended = part.sweep == sweep.sweep, part.result.in_((Result.CANCELLED, Result.DISABLED))
+        ended = part.sweep == sweep.sweep, part.result.in_((PartitionResult.CANCELLED, PartitionResult.DISABLED))
         page = sa.select(*columns).where(*ended, part.number > last).order_by(part.number).limit(CHUNK)
         found = db.execute(page).all()
         for delivery, number, round_, tenant, bounds in found:
-            again = Partition(sweep.policy, sweep.sweep, number, round_ + 1, tenant, bounds.get("key"))
+            again = SweepPartition(sweep.policy, sweep.sweep, number, round_ + 1, tenant, bounds.get("key"))
             new = {"delivery": again.delivery, "round": again.round, "fence": 0}
             new |= dict.fromkeys(("result", "ended_at", "differs_at", "problem"))
             db.execute(sa.update(PARTITION).where(part.delivery == delivery).values(**new))
@@ -485,7 +493,7 @@ class Sweeps:
 
     def _archive_of(
         self, sweep: str, tenant: str | None, actor: str
-    ) -> tuple[RetentionPolicy, Target, frozenset[str] | None]:
+    ) -> tuple[RetentionPolicy, SweptDatabase, frozenset[str] | None]:
         """Return an archived sweep's policy and database, and the tenants that a call covers. None means all."""
         tenants, (rule, target) = lookup.tenants(actor, tenant), self._of(sweep)
         with target.reading() as db:
@@ -541,7 +549,7 @@ class Sweeps:
             return found
         return replace(found, problem=evidence.broken(db, found.id, self._standing) or found.problem)
 
-    def problem(self, policy: str) -> str | None:
+    def describe_problem(self, policy: str) -> str | None:
         """Return the reason why a policy's latest sweep needs an operator, or None if it does not."""
         try:
             latest = self.latest(policy, 1) if policy in self._policies else ()
@@ -576,7 +584,7 @@ class Sweeps:
             yield from evidence.tenants(db, rule, target.rows(rule), sweep, self._standing, after)
 
     @explained()
-    def broken(self, one: SweepView) -> str | None:
+    def describe_failure(self, one: SweepView) -> str | None:
         """Describe a partition of an unfinished sweep that will not be retried, if there is one."""
         if own.is_one(one.id) or one.ended_at is not None or one.cancelled_at is not None:
             return None
@@ -596,7 +604,7 @@ class Sweeps:
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/{sweep}/proof", "verify_sweep"))
     @explained()
-    def verify(self, sweep: str, *, actor: str = "library") -> Proof:
+    def verify(self, sweep: str, *, actor: str = "library") -> ReceiptVerification:
         """Verify the chain and totals of a sweep's receipts."""
         _, target = self._of(sweep)
         with target.reading(snapshot=True) as db:
@@ -618,12 +626,12 @@ class Sweeps:
             lambda tx, now: append_audit(tx, now, actor, action, f"sweep {sweep}", reason, None, after)
         )
 
-    def _of(self, sweep: str) -> tuple[RetentionPolicy, Target]:
+    def _of(self, sweep: str) -> tuple[RetentionPolicy, SweptDatabase]:
         rule = self._rule(sweep.partition(":")[0])
         return rule, self._targets.of(rule)
 
-    def _by_target(self) -> Iterator[tuple[Target, list[RetentionPolicy]]]:
-        found: dict[Target, list[RetentionPolicy]] = {}
+    def _by_target(self) -> Iterator[tuple[SweptDatabase, list[RetentionPolicy]]]:
+        found: dict[SweptDatabase, list[RetentionPolicy]] = {}
         for policy in self._policies.values():
             found.setdefault(self._targets.of(policy), []).append(policy)
         yield from found.items()

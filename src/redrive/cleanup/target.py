@@ -59,7 +59,7 @@ def explained() -> Iterator[None]:
         raise SweptDatabaseError(f"error from the swept database: {words}", param="cleanup", hint=hint) from exc
 
 
-class Turn:
+class SqliteWriteLock:
     """Serialises writes to a SQLite file, and pauses after each one.
 
     SQLite does not queue writers. They poll at intervals of up to 100 ms, and could starve without the pause.
@@ -78,15 +78,15 @@ class Turn:
         self._lock.release()
 
 
-class Target:
+class SweptDatabase:
     """One swept database. Thread-safe."""
 
     def __init__(self, url: str, ledger: str) -> None:
         self._engine = _postgres(url) if is_postgres(url) else _sqlite(url, of_ledger=_is_file_of(url, ledger))
         self._rows: dict[RetentionPolicy, tuple[float, Rows]] = {}
-        self._turn: AbstractContextManager[Any] = nullcontext() if is_postgres(url) else Turn()
+        self._turn: AbstractContextManager[Any] = nullcontext() if is_postgres(url) else SqliteWriteLock()
         self._url = url
-        fork.in_child(self, Target._after_fork)
+        fork.in_child(self, SweptDatabase._after_fork)
         if not is_postgres(url):
             # A child would inherit SQLite's record of an idle connection's file locks, but not the locks.
             fork.GATE.before_forks.add(self, lambda target: target._engine.pool.dispose())
@@ -100,7 +100,7 @@ class Target:
 
             leave_to_parent()
         else:
-            self._turn = Turn()
+            self._turn = SqliteWriteLock()
             begin_anew(self._url)
 
     @contextmanager
@@ -185,23 +185,23 @@ class Target:
             begin()
 
 
-class Targets:
+class SweptDatabases:
     """The databases of an application's policies. ``ledger`` returns the ledger's URL, which is the default."""
 
     def __init__(self, ledger: Callable[[], str], environ: Mapping[str, str] = os.environ) -> None:
         self._ledger = ledger
         self._environ = environ
-        self._open: dict[str, Target] = {}
+        self._open: dict[str, SweptDatabase] = {}
         self._opening = threading.Lock()
         fork.in_child(self, type(self)._begin_anew)
 
-    def of(self, policy: RetentionPolicy) -> Target:
+    def of(self, policy: RetentionPolicy) -> SweptDatabase:
         """Return the database that contains the policy's table."""
         fork.check()
         url = self._url(policy)
         with fork.GATE, self._opening:
             if url not in self._open:
-                self._open[url] = Target(url, self._ledger())
+                self._open[url] = SweptDatabase(url, self._ledger())
             return self._open[url]
 
     def close(self) -> None:

@@ -16,7 +16,7 @@ from sqlalchemy.dialects.postgresql import array
 
 from redrive.cleanup.columns import TEXT, is_typed
 from redrive.cleanup.rows import Asked, Rows
-from redrive.cleanup.scope import Counts, Scope
+from redrive.cleanup.scope import ExpiredRowCounts, Scope
 
 GROUP: Final = 500
 """Maximum number of tenants in one statement."""
@@ -44,6 +44,6 @@ def run_each(
         yield from zip(group, (result or [] for result in results.all()), strict=True)
 
 
-def count_each(db: Connection, rows: Rows, scopes: Iterable[Scope]) -> Iterator[tuple[Scope, Counts]]:
+def count_each(db: Connection, rows: Rows, scopes: Iterable[Scope]) -> Iterator[tuple[Scope, ExpiredRowCounts]]:
     """Yield each scope with its expired rows, counted by outcome."""
     return ((scope, rows.as_counts(outcomes)) for scope, outcomes in run_each(db, rows, Rows.outcomes, scopes))

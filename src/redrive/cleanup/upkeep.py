@@ -17,7 +17,7 @@ from redrive.cleanup.archive_tables import are_installed
 from redrive.cleanup.erasure import erase_next
 from redrive.cleanup.outbox_relay import JobQueue, relay_next
 from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.target import Target, Targets, error_summary
+from redrive.cleanup.target import SweptDatabase, SweptDatabases, error_summary
 from redrive.errors import RedriveError
 
 WARN_S: Final = 600.0
@@ -25,10 +25,10 @@ WARN_S: Final = 600.0
 _log = logging.getLogger("redrive.cleanup")
 
 
-class Upkeep:
+class SweepMaintenance:
     """Looks after the archives and outboxes of all policies, including those that no longer set these options."""
 
-    def __init__(self, policies: Mapping[str, RetentionPolicy], targets: Targets, queue: JobQueue) -> None:
+    def __init__(self, policies: Mapping[str, RetentionPolicy], targets: SweptDatabases, queue: JobQueue) -> None:
         self._policies, self._targets, self._queue = policies, targets, queue
         self._warned_at: dict[tuple[str, str], float] = {}
 
@@ -44,17 +44,19 @@ class Upkeep:
             worked = worked or bool(active)
         return worked
 
-    def _is_needed(self, target: Target, policy: RetentionPolicy) -> bool:
+    def _is_needed(self, target: SweptDatabase, policy: RetentionPolicy) -> bool:
         for job in policy.after_delete:
             if job.handler not in self._queue.handlers():
                 self._warn(policy, f"this worker has no handler {job.handler}")
         with target.reading() as db:
             return are_installed(db)
 
-    def _step(self, indexes: Mapping[Target, ArchiveIndex], target: Target, policy: RetentionPolicy) -> bool:
+    def _step(
+        self, indexes: Mapping[SweptDatabase, ArchiveIndex], target: SweptDatabase, policy: RetentionPolicy
+    ) -> bool:
         return relay_next(target, [policy.name], self._queue) or erase_next(target, policy, indexes[target])
 
-    def _try(self, policy: RetentionPolicy, step: Callable[[Target, RetentionPolicy], bool]) -> bool:
+    def _try(self, policy: RetentionPolicy, step: Callable[[SweptDatabase, RetentionPolicy], bool]) -> bool:
         try:
             return step(self._targets.of(policy), policy)
         except sa.exc.DBAPIError as exc:

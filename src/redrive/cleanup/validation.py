@@ -11,14 +11,14 @@ from sqlalchemy.dialects.postgresql import CITEXT
 
 from redrive.cleanup.columns import NUMBERS, expression, quoted, table_of
 from redrive.cleanup.policy import Holds, RetentionPolicy, RowHold, as_tuple
-from redrive.cleanup.references import Catalog
+from redrive.cleanup.references import SchemaCatalog
 from redrive.cleanup.row_security import check_row_security
 from redrive.cleanup.tables import check_holds, statement
 from redrive.cleanup.times import is_flag
 from redrive.errors import ConfigError
 
 
-class Allowed(NamedTuple):
+class AllowedTypes(NamedTuple):
     """The PostgreSQL types that an option accepts, and their description."""
 
     types: tuple[type[Any], ...]
@@ -26,11 +26,11 @@ class Allowed(NamedTuple):
 
 
 _TIMES: Final = (sa.DateTime, sa.Date)
-_TENANT: Final = Allowed((*NUMBERS, sa.Text, sa.VARCHAR, sa.CHAR, sa.Uuid), "an integer, text or UUID column")
-_KEY: Final = Allowed((*_TENANT.types, *_TIMES, sa.NUMERIC, sa.Enum), "a number, text, UUID, enum or time column")
-_FLAG: Final = Allowed((sa.Boolean, *NUMBERS), "a boolean or integer column, or test a status with where")
-_FLAG_OR_TIME: Final = Allowed((*_FLAG.types, *_TIMES), "a boolean, integer or time column")
-_PERIOD: Final = Allowed((*NUMBERS, sa.Numeric, sa.Float, sa.String), "a column that contains a number")
+_TENANT: Final = AllowedTypes((*NUMBERS, sa.Text, sa.VARCHAR, sa.CHAR, sa.Uuid), "an integer, text or UUID column")
+_KEY: Final = AllowedTypes((*_TENANT.types, *_TIMES, sa.NUMERIC, sa.Enum), "a number, text, UUID, enum or time column")
+_FLAG: Final = AllowedTypes((sa.Boolean, *NUMBERS), "a boolean or integer column, or test a status with where")
+_FLAG_OR_TIME: Final = AllowedTypes((*_FLAG.types, *_TIMES), "a boolean, integer or time column")
+_PERIOD: Final = AllowedTypes((*NUMBERS, sa.Numeric, sa.Float, sa.String), "a column that contains a number")
 _MEANS_OPEN: Final = re.compile(
     r"(is)?(legal)?(hold|case)?(is|still)?(active|open|enabled|held|(on)?hold|inforce|ineffect|current|valid)(flag)?"
 )
@@ -45,7 +45,7 @@ _QUOTED: Final = re.compile(r"""--[^\n]*|/\*.*?\*/|'[^']*'|"([^"`]+)["]""", re.D
 """A comment, a string, or a name in double quotes."""
 
 
-def check_columns(catalog: Catalog, table: str, *names: str | None, allowed: Allowed | None = None) -> None:
+def check_columns(catalog: SchemaCatalog, table: str, *names: str | None, allowed: AllowedTypes | None = None) -> None:
     """Check that the columns exist and, on PostgreSQL, have an allowed type."""
     types = catalog.columns(table)
     for name in filter(None, names):
@@ -58,13 +58,13 @@ def check_columns(catalog: Catalog, table: str, *names: str | None, allowed: All
             raise ConfigError(what, param="cleanup", hint=f"use {allowed.description}")
 
 
-def check_condition(catalog: Catalog, table: str, where: str | None) -> None:
+def check_condition(catalog: SchemaCatalog, table: str, where: str | None) -> None:
     """Check a condition against its table alone. Inside a larger query, a wrong name could match another table."""
     if where is not None:
         _check_sql(catalog, table, "where", where, "CASE WHEN {} THEN 1 END")
 
 
-def _check_sql(catalog: Catalog, table: str, option: str, sql: str, context: str) -> None:
+def _check_sql(catalog: SchemaCatalog, table: str, option: str, sql: str, context: str) -> None:
     """Check the SQL text of an option, both in parentheses and without them inside the ``context`` template."""
     # SQLite reads an unknown name in double quotes as a string, but rejects it in backticks.
     strict = sql if catalog.is_postgres else _QUOTED.sub(lambda one: f"`{one[1]}`" if one[1] else one[0], sql)
@@ -84,7 +84,7 @@ def _check_sql(catalog: Catalog, table: str, option: str, sql: str, context: str
         raise ConfigError(f"{option} = {sql!r} is not valid for {table}: {reason}", param=option, hint=hint) from None
 
 
-def check_tenant(catalog: Catalog, table: str, column: str) -> None:
+def check_tenant(catalog: SchemaCatalog, table: str, column: str) -> None:
     """Raise :class:`ConfigError` unless the tenant column exists and has a supported type and collation.
 
     Tenants are locked by name, so two names that the database considers equal may differ only in case.
@@ -95,9 +95,9 @@ def check_tenant(catalog: Catalog, table: str, column: str) -> None:
         raise ConfigError(what, param="cleanup", hint="use citext or a deterministic collation")
 
 
-def check_expiry(catalog: Catalog, table: str, policy: RetentionPolicy) -> None:
+def check_expiry(catalog: SchemaCatalog, table: str, policy: RetentionPolicy) -> None:
     """Check the options that determine when a row of the table expires."""
-    allowed = Allowed(NUMBERS if policy.unit else _TIMES, "a time column, or an integer column together with unit")
+    allowed = AllowedTypes(NUMBERS if policy.unit else _TIMES, "a time column, or an integer column together with unit")
     check_columns(catalog, table, *policy.age_columns, allowed=allowed)
     if policy.age_is_expression:
         option = "expires" if policy.expires else "age"
@@ -115,7 +115,7 @@ def check_expiry(catalog: Catalog, table: str, policy: RetentionPolicy) -> None:
         check_holds(catalog.db, Holds(periods.table))
 
 
-def check_action(catalog: Catalog, policy: RetentionPolicy) -> None:
+def check_action(catalog: SchemaCatalog, policy: RetentionPolicy) -> None:
     """Check the key, and the columns that the policy writes."""
     table, column = policy.table, policy.soft_delete
     check_columns(catalog, table, *policy.key_columns, allowed=_KEY)
@@ -131,7 +131,7 @@ def check_action(catalog: Catalog, policy: RetentionPolicy) -> None:
             raise ConfigError(f"soft_delete would set {table}.{column} to true", param="soft_delete", hint=hint)
 
 
-def check_row_hold(catalog: Catalog, table: str, hold: RowHold) -> None:
+def check_row_hold(catalog: SchemaCatalog, table: str, hold: RowHold) -> None:
     """Check a hold that is stored on the row."""
     check_columns(catalog, table, hold.column, allowed=_FLAG_OR_TIME)
     check_condition(catalog, table, hold.where)
@@ -143,7 +143,9 @@ def check_row_hold(catalog: Catalog, table: str, hold: RowHold) -> None:
         raise ConfigError(what, param="holds", hint=f"use holds = {{ where = {where} }}")
 
 
-def check_hold_table(catalog: Catalog, table: str, holds: Holds, names: tuple[str, ...], unit: str | None) -> None:
+def check_hold_table(
+    catalog: SchemaCatalog, table: str, holds: Holds, names: tuple[str, ...], unit: str | None
+) -> None:
     """Check a hold table whose ``object`` refers to the columns ``names`` of ``table``."""
     objects = as_tuple(holds.object)
     check_columns(catalog, holds.table, *objects)
@@ -161,7 +163,7 @@ def check_hold_table(catalog: Catalog, table: str, holds: Holds, names: tuple[st
         if _is_named(column, pattern):
             what = f'{option} = "{column}" looks inverted: open holds in {holds.table} would be ignored'
             raise ConfigError(what, param="holds", hint=f'use {opposite} = "{column}", or select open holds with where')
-    released = Allowed((sa.Boolean, *_TIMES), "a time or boolean column, or test a status with where")
+    released = AllowedTypes((sa.Boolean, *_TIMES), "a time or boolean column, or test a status with where")
     check_columns(catalog, holds.table, holds.released, allowed=_FLAG_OR_TIME if unit else released)
     check_columns(catalog, holds.table, holds.active, allowed=_FLAG)
     check_condition(catalog, holds.table, holds.where)
@@ -174,7 +176,7 @@ def check_hold_table(catalog: Catalog, table: str, holds: Holds, names: tuple[st
         check_tenant(catalog, holds.table, holds.tenant)
 
 
-def _check_default_names(catalog: Catalog, table: str, holds: Holds, names: tuple[str, ...]) -> None:
+def _check_default_names(catalog: SchemaCatalog, table: str, holds: Holds, names: tuple[str, ...]) -> None:
     """Raise :class:`ConfigError` if a foreign key shows that legal holds refer to columns other than ``names``."""
     objects, candidates = as_tuple(holds.object), []
     for key in catalog.of(holds.table):

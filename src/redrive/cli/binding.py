@@ -15,10 +15,10 @@ _UNBOUND: Final = ("destination_names", "labels")
 
 def bind(backend: T, actor: Actor) -> T:
     """Return a view of an application or client in which ``actor`` is the default of every ``actor`` argument."""
-    return cast("T", _Bound(backend, actor))
+    return cast("T", _ActorProxy(backend, actor))
 
 
-class _Bound:
+class _ActorProxy:
     def __init__(self, target: object, actor: Actor) -> None:
         self._target = target
         self._actor = actor
@@ -30,7 +30,7 @@ class _Bound:
                 functools.partial(value, actor=self._actor) if _takes_actor(value) and name not in _UNBOUND else value
             )
         is_service = any(_takes_actor(member) for member in vars(type(value)).values() if inspect.isfunction(member))
-        return _Bound(value, self._actor) if is_service else value
+        return _ActorProxy(value, self._actor) if is_service else value
 
 
 def _takes_actor(function: Any) -> bool:

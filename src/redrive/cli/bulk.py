@@ -10,7 +10,7 @@ import typer
 from redrive.cli.command import check_reason
 from redrive.cli.filters import LIST_FILTERS, delivery_filter
 from redrive.cli.output import plural, when
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.cli.values import read_payload
 from redrive.domain.text import as_utf8, tenants_text
 from redrive.errors import InvalidInput
@@ -48,7 +48,7 @@ def read_ids(arguments: Sequence[str] | None) -> tuple[str, ...] | None:
     return tuple(ids)
 
 
-def select(session: Session, options: Mapping[str, Any], ids: Sequence[str] | None) -> Deliveries:
+def select(session: CliSession, options: Mapping[str, Any], ids: Sequence[str] | None) -> Deliveries:
     """Return the IDs or the filter on the command line. Raise :class:`InvalidInput` for both or neither."""
     if bool(ids) is any(options[name] not in (None, []) for name in LIST_FILTERS):
         raise InvalidInput(
@@ -59,7 +59,7 @@ def select(session: Session, options: Mapping[str, Any], ids: Sequence[str] | No
 
 
 def confirm_and_apply(
-    session: Session, preview: BulkReport, apply: Callable[..., BulkReport], reason: str | None, *, yes: bool
+    session: CliSession, preview: BulkReport, apply: Callable[..., BulkReport], reason: str | None, *, yes: bool
 ) -> int:
     """Print a preview. With a reason, also ask for confirmation and pass it to ``apply``. Return the exit code."""
     out, result = session.out, preview
@@ -81,7 +81,7 @@ def confirm_and_apply(
     return 5 if reason is not None and result.blocked else 0
 
 
-def _print_preview(session: Session, preview: BulkReport) -> None:
+def _print_preview(session: CliSession, preview: BulkReport) -> None:
     if preview.count:
         names = session.operations.destination_names()
         rows = [(names.get(to, to) or "-", f"{count:,}") for to, count in preview.destinations.items()]
@@ -92,7 +92,7 @@ def _print_preview(session: Session, preview: BulkReport) -> None:
         session.out.note(text)
 
 
-def _print_totals(session: Session, report: BulkReport, template: str) -> None:
+def _print_totals(session: CliSession, report: BulkReport, template: str) -> None:
     text = template.format(plural(report.count, "delivery"))
     if report.last_due_at is not None:
         text += f" at {report.rate}; the last is due {when(report.last_due_at, session.now())}"

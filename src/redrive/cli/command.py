@@ -16,8 +16,8 @@ from typing import Annotated, Any, Final, get_args
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from redrive.cli.output import Mode, Output
-from redrive.cli.session import Session
+from redrive.cli.output import Output, OutputMode
+from redrive.cli.session import CliSession
 from redrive.config.parsers import Setting
 from redrive.config.settings import DECLARED, flag_of
 from redrive.errors import InvalidInput, NotFound, RedriveError
@@ -53,7 +53,7 @@ GLOBAL: Final[Mapping[str, Any]] = {
         str | None, "--profile", text="Apply the profile.NAME table of the configuration file", metavar="NAME"
     ),
     "all_tenants": _global_option(bool, "--all-tenants", text="Ignore the tenant setting, and cover all tenants"),
-    "output": _global_option(Mode | None, "--output", "-o", text="Output format (default: table)"),
+    "output": _global_option(OutputMode | None, "--output", "-o", text="Output format (default: table)"),
     "quiet": _global_option(bool, "--quiet", "-q", text="Hide progress and informational messages"),
     "verbose": _global_option(
         int, "--verbose", "-v", text="Log more detail to stderr; -vv adds debug logs", count=True
@@ -91,11 +91,11 @@ class _Flags:
         return found
 
 
-class Command(_Flags, TyperCommand):
+class CliCommand(_Flags, TyperCommand):
     """A command whose help shows flags without a type."""
 
 
-class Group(_Flags, TyperGroup):
+class CliGroup(_Flags, TyperGroup):
     """A command group whose help shows flags without a type."""
 
 
@@ -142,7 +142,7 @@ def command(
             raise typer.Exit(_run(ctx, session, call))
 
         _set_signature(run, list(own.values()), {**(options or {}), **flags, **GLOBAL})
-        group.command(name, cls=Command, help=_help(function), hidden=hidden)(run)
+        group.command(name, cls=CliCommand, help=_help(function), hidden=hidden)(run)
         return run
 
     return attach
@@ -218,17 +218,17 @@ def _set_signature(function: Callable[..., Any], own: list[inspect.Parameter], o
     function.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
 
 
-def _session(ctx: typer.Context, given: dict[str, Any], flags: Mapping[str, Any]) -> Session:
+def _session(ctx: typer.Context, given: dict[str, Any], flags: Mapping[str, Any]) -> CliSession:
     outer: dict[str, Any] = ctx.obj or {}
     chosen = {name: given.pop(name) for name in (*flags, *GLOBAL)}
     for name, value in outer.items():
         if chosen.get(name) in (None, False, 0, []):
             chosen[name] = value
-    return Session(
+    return CliSession(
         {name: chosen[name] for name in flags if chosen[name] != []},
         config=chosen["config"],
         profile=chosen["profile"],
-        mode=chosen["output"] or Mode.TABLE,
+        mode=chosen["output"] or OutputMode.TABLE,
         verbosity=-1 if chosen["quiet"] else min(chosen["verbose"], 2),
         no_input=chosen["no_input"],
         all_tenants=chosen["all_tenants"],
@@ -244,7 +244,7 @@ def _name_flag_in_error(ctx: typer.Context, exc: RedriveError) -> None:
         exc.message = flag + exc.message.removeprefix(name)
 
 
-def _name_tenant_in_error(session: Session, exc: RedriveError) -> None:
+def _name_tenant_in_error(session: CliSession, exc: RedriveError) -> None:
     """Point to the tenant setting if it may be the reason that something was not found."""
     if isinstance(exc, NotFound) and "tenant" not in session.flags and (tenant := session.selected_tenant):
         setting = f"{session.settings.origin('tenant')} limits this command to tenant {tenant!r}"
@@ -256,7 +256,7 @@ def _given(ctx: typer.Context, name: str | None) -> bool:
     return source is not None and source.name == "COMMANDLINE"
 
 
-def _run(ctx: typer.Context, session: Session, function: Callable[[], int | None]) -> int:
+def _run(ctx: typer.Context, session: CliSession, function: Callable[[], int | None]) -> int:
     out = session.out
     out.set_up_logging()
     try:

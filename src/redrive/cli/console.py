@@ -8,14 +8,14 @@ from importlib.util import find_spec
 from typing import Final
 from urllib.parse import urlsplit
 
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.domain.actor import Role
 
 _NEEDED: Final = ("starlette", "jinja2", "uvicorn")
 
 
 @contextlib.contextmanager
-def served(session: Session) -> Iterator[None]:
+def served(session: CliSession) -> Iterator[None]:
     """Serve the console and the API for the duration of the block, and print the console's URL."""
     place = session.settings.console
     if place is None:
@@ -28,7 +28,7 @@ def served(session: Session) -> Iterator[None]:
     from redrive.api import Api
     from redrive.api.application import beside
     from redrive.console import Console
-    from redrive.console.server import Server, under_prefix
+    from redrive.console.server import AsgiServer, under_prefix
 
     app, settings = session.app(), session.settings
     public = urlsplit(settings.public_url or "")
@@ -37,11 +37,13 @@ def served(session: Session) -> Iterator[None]:
     site = beside(Api(app, origin=origin, read_config=False), Console(app, origin=origin, read_config=False))
     # A proxy expects a fixed port, so do not fall back to a free one.
     fixed_port = settings.is_set("console") or settings.is_set("public_url")
-    server = Server(under_prefix(site, public.path), *place, only=fixed_port, trusted_proxies=settings.trusted_proxies)
+    server = AsgiServer(
+        under_prefix(site, public.path), *place, only=fixed_port, trusted_proxies=settings.trusted_proxies
+    )
     try:
         url = (origin or server.address) + public.path
         if settings.sign_in_link:
-            link = app.tokens.link(settings.actor, Role.ADMIN)
+            link = app.tokens.create_sign_in_link(settings.actor, Role.ADMIN)
             session.out.note(f"console: {url}/sign-in/{link} (single-use link, valid for one hour)")
         else:
             session.out.note(f"console: {url}/ (sign in with a token from redrive token create)")

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
 
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.errors import ForbiddenAddress, InvalidInput
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import is_sensitive
@@ -18,7 +18,7 @@ from redrive.webhooks.signing import generate_secret
 from redrive.webhooks.url import parse_url
 
 
-def check_address(session: Session, settings: DestinationSettings) -> None:
+def check_address(session: CliSession, settings: DestinationSettings) -> None:
     """Check the URL against the SSRF policy. The error's hint lists every setting needed to allow it."""
     if session.far is not None:
         return  # The server applies its own policy.
@@ -49,7 +49,7 @@ def check_address(session: Session, settings: DestinationSettings) -> None:
         raise ForbiddenAddress(exc.message, param=exc.param, hint=hint) from None
 
 
-def warn_of_token(session: Session, url: str) -> None:
+def warn_of_token(session: CliSession, url: str) -> None:
     """Warn if a query parameter looks like a credential. The warning omits the parameter's value."""
     names = [name for name, _ in parse_qsl(urlsplit(url).query, keep_blank_values=True) if is_sensitive(name)]
     if names:
@@ -59,7 +59,7 @@ def warn_of_token(session: Session, url: str) -> None:
         )
 
 
-def warn_of_files(session: Session, settings: DestinationSettings) -> None:
+def warn_of_files(session: CliSession, settings: DestinationSettings) -> None:
     """Warn about an unusable certificate file. This is not an error, because it may exist only on worker hosts."""
     if session.far is not None:
         return  # the server reads them
@@ -83,7 +83,7 @@ def _missing_networks(policy: AddressPolicy, host: str) -> list[str]:
 
 
 @contextlib.contextmanager
-def new_secret(session: Session, path: str | None) -> Iterator[str | None]:
+def new_secret(session: CliSession, path: str | None) -> Iterator[str | None]:
     """Write a new signing secret to an owner-only file and yield its reference. Delete it if the block fails."""
     if path is None:
         yield None

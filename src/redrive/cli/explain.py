@@ -13,10 +13,10 @@ from redrive.cli.gates import gate_options
 from redrive.cli.output import ago, counted, plural, safe, utc
 from redrive.domain.outcome import OutcomeKind
 from redrive.insight import capacity
-from redrive.insight.explanation import Known as Known
+from redrive.insight.explanation import ExplanationInput as ExplanationInput
 from redrive.insight.explanation import describe, last_result
 from redrive.insight.explanation import reason as reason
-from redrive.insight.reasons import Reason
+from redrive.insight.reasons import StateReason
 from redrive.insight.situation import FailingDestination
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import (
@@ -42,11 +42,13 @@ _STYLES: Final = {
 }
 
 
-def explain(known: Known) -> str:
+def explain(known: ExplanationInput) -> str:
     """Explain a delivery's state as ``cause | next step``."""
-    reasons = [Reason("paused", pause_text(pause, known.names, known.now)) for pause in known.paused]
+    reasons = [StateReason("paused", pause_text(pause, known.names, known.now)) for pause in known.paused]
     if known.served is False:
-        reasons.append(Reason("no_worker", f"no worker runs handler {known.view.handler}; start one with redrive up"))
+        reasons.append(
+            StateReason("no_worker", f"no worker runs handler {known.view.handler}; start one with redrive up")
+        )
     return str(describe(replace(known, reasons=known.reasons or reasons)))
 
 

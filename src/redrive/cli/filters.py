@@ -9,13 +9,13 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, complete_handler, read_past
 from redrive.domain.delivery import Disposition
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import (
     PARAMETERS,
-    DeadFilter,
+    DeadLetterFilter,
     DeliveryFilter,
     plain,
 )
@@ -37,7 +37,7 @@ def filter_option(
     ]
 
 
-def filter_options(of: type[DeliveryFilter | DeadFilter]) -> dict[str, Any]:
+def filter_options(of: type[DeliveryFilter | DeadLetterFilter]) -> dict[str, Any]:
     """Declare an option for each shared filter parameter, keyed by filter field."""
     return {
         one.field: filter_option(
@@ -75,7 +75,7 @@ Limit = Annotated[int, typer.Option("--limit", help="Maximum number of results")
 All = Annotated[bool, typer.Option("--all", help="List all results, ignoring --limit")]
 
 
-def print_pages(session: Session, pages: Iterator[Any], show: Any, nothing: Callable[[], str]) -> None:
+def print_pages(session: CliSession, pages: Iterator[Any], show: Any, nothing: Callable[[], str]) -> None:
     """Print each page as a table, followed by the cursor of the next page."""
     found, cursor = False, None
     for page in pages:
@@ -115,12 +115,12 @@ def named(shown: dict[str, Any], names: Mapping[str, str]) -> dict[str, Any]:
     return {**shown, "destination_name": names.get(shown["destination"])}
 
 
-def destination_id(session: Session, name: str | None, tenant: str | None, handler: str | None = None) -> str | None:
+def destination_id(session: CliSession, name: str | None, tenant: str | None, handler: str | None = None) -> str | None:
     """Resolve a webhook destination's name to its ID. Other names, such as job destinations, are returned as is."""
     return name and session.operations.naming.destination_key(name, tenant=tenant, handler=handler)
 
 
-def nothing(session: Session, what: str, filters: DeadFilter | DeliveryFilter) -> str:
+def nothing(session: CliSession, what: str, filters: DeadLetterFilter | DeliveryFilter) -> str:
     """Return the message for an empty result, with a suggestion if a filter contains an unknown name."""
     wrong = session.operations.naming.unknown(filters)
     if wrong is None:
@@ -128,7 +128,7 @@ def nothing(session: Session, what: str, filters: DeadFilter | DeliveryFilter) -
     return f"no {what} matches; {wrong.message}" + (f" ({wrong.hint})" if wrong.hint else "")
 
 
-def common_filter(session: Session, options: Mapping[str, Any]) -> dict[str, Any]:
+def common_filter(session: CliSession, options: Mapping[str, Any]) -> dict[str, Any]:
     """Parse the filters that deliveries and dead letters share."""
     now, values = session.now(), {one.field: plain(options[one.field]) for one in PARAMETERS}
     times = {one.field: read_past(values[one.field], now, one.name) for one in PARAMETERS if one.kind is datetime}
@@ -136,7 +136,7 @@ def common_filter(session: Session, options: Mapping[str, Any]) -> dict[str, Any
     return {**values, **times, "destination": destination}
 
 
-def delivery_filter(session: Session, options: Mapping[str, Any]) -> DeliveryFilter:
+def delivery_filter(session: CliSession, options: Mapping[str, Any]) -> DeliveryFilter:
     """Build a delivery filter from the options."""
     states = None
     if options["state"]:

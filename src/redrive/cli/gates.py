@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final, TypeVar
 
 import typer
 
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, complete_handler
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.values import check_label, check_slug
@@ -50,7 +50,7 @@ GATE: Final[Mapping[str, Any]] = {
 HINT: Final = "pass one of --all, --handler, --destination, --tenant or --credential"
 
 
-def gate_of(session: Session, options: Mapping[str, Any], *, ahead: bool = False) -> tuple[Gate, bool]:
+def gate_of(session: CliSession, options: Mapping[str, Any], *, ahead: bool = False) -> tuple[Gate, bool]:
     """Return the limit scope that the options select, and whether its name is known.
 
     An unknown name is rejected without ``--as-is``, because a pause or limit on a typo would silently do nothing.
@@ -60,7 +60,7 @@ def gate_of(session: Session, options: Mapping[str, Any], *, ahead: bool = False
     Raises :class:`InvalidInput` unless exactly one scope is selected, and :class:`NotFound` for an unknown name.
     """
     gate = _named(options)
-    meant = session.operations.naming.meant(gate, tenant=options["tenant"], as_is=options["as_is"])
+    meant = session.operations.naming.resolve(gate, tenant=options["tenant"], as_is=options["as_is"])
     found, seen = meant.gates[0], meant.seen[0]
     _warn_if_shared(session, found)
     if not seen and not options["as_is"]:
@@ -80,14 +80,14 @@ def gate_of(session: Session, options: Mapping[str, Any], *, ahead: bool = False
     return found, seen
 
 
-def at_gate(session: Session, options: Mapping[str, Any], act: Callable[[Gate], T]) -> tuple[Gate, T]:
+def at_gate(session: CliSession, options: Mapping[str, Any], act: Callable[[Gate], T]) -> tuple[Gate, T]:
     """Call ``act`` on the selected limit scope, and return the scope and the result.
 
     If ``act`` raises :class:`NotFound` for a webhook destination, try the job destination of the same name, which may
     have been paused or limited before the registration. If both fail, raise the first error.
     """
     gate = _named(options)
-    meant = session.operations.naming.meant(gate, tenant=options["tenant"], as_is=options["as_is"])
+    meant = session.operations.naming.resolve(gate, tenant=options["tenant"], as_is=options["as_is"])
     missing: list[NotFound] = []
     for one in meant.gates:
         try:
@@ -100,7 +100,7 @@ def at_gate(session: Session, options: Mapping[str, Any], act: Callable[[Gate], 
     raise missing[0]
 
 
-def _warn_if_shared(session: Session, gate: Gate) -> None:
+def _warn_if_shared(session: CliSession, gate: Gate) -> None:
     """Warn that the tenant setting does not confine a scope that all tenants share."""
     is_webhook = gate.kind is GateKind.DESTINATION and gate.name.startswith("dst_")
     if session.selected_tenant is not None and gate.kind is not GateKind.TENANT and not is_webhook:
@@ -147,7 +147,7 @@ def gate_options(kind: str, name: str, names: Mapping[str, str]) -> str:
     return f"--{kind} {shlex.quote(called)}{more}"
 
 
-def gates_json(session: Session, views: Iterable[Record]) -> Iterator[dict[str, Any]]:
+def gates_json(session: CliSession, views: Iterable[Record]) -> Iterator[dict[str, Any]]:
     """Yield limits or pauses as JSON, adding the name and tenant of webhook destinations."""
     registered = session.operations.naming.destinations()
     for view in views:
@@ -156,6 +156,6 @@ def gates_json(session: Session, views: Iterable[Record]) -> Iterator[dict[str, 
         yield {**shown, "destination_name": name, "destination_tenant": tenant}
 
 
-def gate_json(session: Session, view: Record) -> dict[str, Any]:
+def gate_json(session: CliSession, view: Record) -> dict[str, Any]:
     """Convert one record like :func:`gates_json`."""
     return next(gates_json(session, [view]))

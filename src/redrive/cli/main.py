@@ -18,8 +18,8 @@ from typing import Annotated, Any, Final
 import typer
 
 from redrive import __version__
-from redrive.cli.command import INTERRUPTED, UNWRITABLE, VALUED, Group, root, silence_stdout, unexpected, unwritten
-from redrive.cli.output import Mode, Output
+from redrive.cli.command import INTERRUPTED, UNWRITABLE, VALUED, CliGroup, root, silence_stdout, unexpected, unwritten
+from redrive.cli.output import Output, OutputMode
 
 TEXT = """Webhooks, jobs and cleanup sweeps with durable retries, a dead-letter queue and safe replay.
 
@@ -28,7 +28,7 @@ To send a first webhook, run redrive init, redrive destination add, redrive publ
 Durations (TIME) have a unit, as in 500ms, 30s, 15m, 2h or 7d. Add --help to any command for its options."""
 
 
-class Root(Group):
+class RootGroup(CliGroup):
     """The top-level group. Reports every failure as a message and an exit code instead of a traceback."""
 
     def list_commands(self, ctx: Any) -> list[str]:
@@ -77,9 +77,9 @@ def _usage(out: Output, exc: Any) -> int:
     return 2
 
 
-def _mode(argv: Sequence[str]) -> Mode:
+def _mode(argv: Sequence[str]) -> OutputMode:
     """Find the output mode without parsing the command line, which may be invalid."""
-    chosen = Mode.TABLE
+    chosen = OutputMode.TABLE
     for before, word in zip(("", *argv), argv, strict=False):
         value = None
         if before in ("-o", "--output"):
@@ -89,7 +89,7 @@ def _mode(argv: Sequence[str]) -> Mode:
         elif word.startswith("-o") and len(word) > 2:
             value = word[2:].removeprefix("=")
         with contextlib.suppress(ValueError):
-            chosen = Mode(value) if value is not None else chosen
+            chosen = OutputMode(value) if value is not None else chosen
     return chosen
 
 
@@ -164,7 +164,7 @@ def application(first: str | None = None) -> typer.Typer:
     """Build the application. If ``first`` names a command, load only its module, which makes startup much faster."""
     app = typer.Typer(
         name="redrive",
-        cls=Root,
+        cls=RootGroup,
         no_args_is_help=True,
         rich_markup_mode="rich",
         pretty_exceptions_enable=False,
@@ -176,7 +176,7 @@ def application(first: str | None = None) -> typer.Typer:
         if hasattr(module, "register"):
             module.register(app)
         else:
-            app.add_typer(module.group, name=next(word for word in MODULES if MODULES[word] == name), cls=Group)
+            app.add_typer(module.group, name=next(word for word in MODULES if MODULES[word] == name), cls=CliGroup)
     return app
 
 

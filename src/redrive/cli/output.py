@@ -61,7 +61,7 @@ TERMINAL_HEADINGS: Final = {
 Cell = str | Text
 
 
-class Mode(enum.StrEnum):
+class OutputMode(enum.StrEnum):
     """An output format."""
 
     TABLE = "table"
@@ -109,7 +109,7 @@ class TextFormatter(logging.Formatter):
 class Output:
     """One command's output. ``verbosity`` is -1 (quiet), 0, 1 (-v) or 2 (-vv)."""
 
-    def __init__(self, mode: Mode = Mode.TABLE, *, verbosity: int = 0, no_input: bool = False) -> None:
+    def __init__(self, mode: OutputMode = OutputMode.TABLE, *, verbosity: int = 0, no_input: bool = False) -> None:
         self.mode = mode
         self.verbosity = verbosity
         self.no_input = no_input
@@ -120,7 +120,7 @@ class Output:
     @property
     def is_table(self) -> bool:
         """Whether the output is human-readable rather than JSON."""
-        return self.mode is Mode.TABLE
+        return self.mode is OutputMode.TABLE
 
     @property
     def is_piped(self) -> bool:
@@ -131,12 +131,12 @@ class Output:
 
     def document(self, data: Any) -> None:
         """Print one JSON document, on a single line in ``jsonl`` mode."""
-        indent = 2 if self.mode is Mode.JSON else None
+        indent = 2 if self.mode is OutputMode.JSON else None
         self._write(json.dumps(data, indent=indent, allow_nan=False) + "\n")
 
     def records(self, items: Iterable[Mapping[str, Any]], after: Mapping[str, Any] | None = None) -> None:
         """Stream a list as ``{"items": [...], ...after}``, or as one line per item in ``jsonl`` mode."""
-        if self.mode is Mode.JSONL:
+        if self.mode is OutputMode.JSONL:
             for item in items:
                 self._write(json.dumps(item, allow_nan=False) + "\n")
             return
@@ -262,9 +262,9 @@ class Output:
         if answer not in ("y", "yes"):
             raise NotConfirmed("not confirmed", param="yes", hint="nothing was changed")
 
-    def progress(self, what: str) -> Progress:
+    def progress(self, what: str) -> ProgressReporter:
         """Return a progress reporter: a bar on a terminal, otherwise a line every ten seconds."""
-        return Progress(self, what)
+        return ProgressReporter(self, what)
 
     def set_up_logging(self) -> None:
         """Send logs to stderr: warnings by default, info with -v, debug with -vv. JSON output needs -v for logs."""
@@ -320,7 +320,7 @@ class Output:
             log.propagate = propagate
 
 
-class Progress:
+class ProgressReporter:
     """A context manager that reports progress when called with (done, total). A total of 0 means unknown."""
 
     EVERY_S: Final = 10.0
@@ -332,7 +332,7 @@ class Progress:
         self._bar: Any = None
         self._task: Any = None
 
-    def __enter__(self) -> Progress:
+    def __enter__(self) -> ProgressReporter:
         shown = self._output.is_table and self._output.verbosity >= 0
         if shown and self._output.err.is_terminal:
             from rich.progress import BarColumn, MofNCompleteColumn, TextColumn, TimeRemainingColumn

@@ -11,7 +11,7 @@ from redrive.client.records import record
 from redrive.domain.actor import Actor
 from redrive.errors import ConfigError
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.producer.rejections import Rejections
+from redrive.producer.rejections import RejectionCounter
 
 if TYPE_CHECKING:
     from redrive.config.settings import Settings
@@ -30,7 +30,7 @@ class RemoteApp(Client):
         if actor is not None and actor.selected_tenant == "default":  # otherwise it would mean the token's own tenant
             self._http = self._http.acting_as(actor)
         self.max_payload_bytes = settings.max_payload
-        self.rejections = Rejections()
+        self.rejections = RejectionCounter()
         self.job_handlers: Mapping[str, JobHandler] = {}
 
     @property

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from redrive.cli.binding import bind
-from redrive.cli.output import Mode, Output
+from redrive.cli.output import Output, OutputMode
 from redrive.config.settings import Settings, load
 from redrive.domain.actor import Actor, Role
 from redrive.domain.units import UnitWarning
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 _ADDRESSES: Final = ("allowed_private", "allowed_ports", "allow_http")
 
 
-class Session:
+class CliSession:
     """The context passed to every command. ``flags`` holds the command-line settings, with None for unset."""
 
     def __init__(
@@ -39,7 +39,7 @@ class Session:
         *,
         config: str | None = None,
         profile: str | None = None,
-        mode: Mode = Mode.TABLE,
+        mode: OutputMode = OutputMode.TABLE,
         verbosity: int = 0,
         no_input: bool = False,
         all_tenants: bool = False,
@@ -119,7 +119,7 @@ class Session:
             if settings.is_set("schedules"):
                 app.configured_schedules = settings.schedules or {}
             if settings.cleanup:
-                app.cleaning.add(settings.cleanup)
+                app.cleanup_policies.add(settings.cleanup)
             if settings.queues:
                 app.add_queues(settings.queues)
             if settings.is_set("recovery"):
@@ -187,7 +187,7 @@ class Session:
 
     def examine(self) -> Diagnosis:
         """Check the ledger for retry loops."""
-        return self.backend().examine()
+        return self.backend().diagnose()
 
     @property
     def drain_s(self) -> float:

@@ -93,9 +93,9 @@ def complete_handler(incomplete: str) -> list[str]:
 
 
 def _names(what: str) -> list[str]:
-    from redrive.cli.session import Session
+    from redrive.cli.session import CliSession
 
-    session = Session({})
+    session = CliSession({})
     try:
         if what == "handlers":
             return sorted(session.app(handlers=True).job_handlers)

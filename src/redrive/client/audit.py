@@ -11,7 +11,7 @@ from redrive.client.remote import RemoteService
 from redrive.ledger.queries.filters import AuditFilter
 from redrive.ledger.queries.search import Page
 from redrive.ledger.tables.audit import AuditEntry
-from redrive.operations.audit_descriptions import Change
+from redrive.operations.audit_descriptions import AuditChange
 
 
 class RemoteAudit(RemoteService):
@@ -19,7 +19,7 @@ class RemoteAudit(RemoteService):
 
     def list(
         self, filters: AuditFilter | None = None, *, after: str | None = None, limit: int = 50, actor: str = ""
-    ) -> Page[Change]:
+    ) -> Page[AuditChange]:
         """Return a page of audit entries, newest first. Pass ``Page.next`` as ``after`` for the next page."""
         chosen = filters or AuditFilter()
         words = {name: getattr(chosen, name) for name in ("actor", "action", "target", "text", "source")}
@@ -29,9 +29,9 @@ class RemoteAudit(RemoteService):
         return Page([_change(one) for one in page["items"]], page["next"])
 
 
-def _change(shown: dict[str, Any]) -> Change:
+def _change(shown: dict[str, Any]) -> AuditChange:
     values = {name: _stored(shown[name]) for name in ("before", "after")}
-    return Change(record(AuditEntry, {**shown, **values}), shown["did"], shown["change"])
+    return AuditChange(record(AuditEntry, {**shown, **values}), shown["did"], shown["change"])
 
 
 def _stored(value: Any) -> str | None:

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from redrive.client.gates import RemoteLimits, RemoteSchedules
     from redrive.client.insight import RemoteHistory, RemoteInsight
     from redrive.client.operations import RemoteOperations
-    from redrive.client.recovery import RemoteLetters, RemotePlans, RemoteReleases
+    from redrive.client.recovery import RemoteDeadLetters, RemotePlans, RemoteReleases
     from redrive.client.sweeps import RemoteSweeps
     from redrive.doctor.diagnosis import Diagnosis
     from redrive.webhooks.publish import Event
@@ -203,11 +203,11 @@ class Client:
         return RemoteBulk(self._http)
 
     @property
-    def letters(self) -> RemoteLetters:
+    def dead_letters(self) -> RemoteDeadLetters:
         """The interface for discarding and correcting dead letters."""
-        from redrive.client.recovery import RemoteLetters
+        from redrive.client.recovery import RemoteDeadLetters
 
-        return RemoteLetters(self._http)
+        return RemoteDeadLetters(self._http)
 
     @property
     def limits(self) -> RemoteLimits:
@@ -244,7 +244,7 @@ class Client:
 
         return RemoteHistory(self._http)
 
-    def examine(self) -> Diagnosis:
+    def diagnose(self) -> Diagnosis:
         """Check recent deliveries for retry loops and report their causes, like ``redrive doctor``."""
         from redrive.client.insight import examined
 

@@ -16,17 +16,17 @@ from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.values import utc_us
 from redrive.webhooks.destinations import Destination, Destinations
 from redrive.webhooks.masking import MaskedUrl, check_source, etag_of
-from redrive.webhooks.observation import Failure, Fault, Phase, Response
+from redrive.webhooks.observation import Fault, Phase, Response, TransportFailure
 from redrive.webhooks.settings import DestinationSettings
 
 if TYPE_CHECKING:
-    from redrive.webhooks.probe import Tried
+    from redrive.webhooks.probe import ProbeResult
 
 
 class RemoteDestinations(RemoteService):
     """Blocking client for :class:`~redrive.webhooks.destinations.Destinations`, which documents the arguments.
 
-    The API hides URL paths, so returned URLs end in ``/...``. Passing such a URL to :meth:`change` keeps the stored
+    The API hides URL paths, so returned URLs end in ``/...``. Passing such a URL to :meth:`update` keeps the stored
     URL, and :meth:`add` rejects it.
     """
 
@@ -58,7 +58,7 @@ class RemoteDestinations(RemoteService):
         body = {"name": name, "tenant": owner, "settings": _encode_settings(settings), "reason": reason}
         return _destination(self._http.acting_as(actor).post("/destinations", body))
 
-    def change(
+    def update(
         self,
         name: str,
         settings: DestinationSettings,
@@ -116,19 +116,21 @@ class RemoteDestinations(RemoteService):
         """Enable a destination and return the number of deliveries that are no longer held."""
         return int(self._do(name, tenant, actor, "enable", {"reason": reason})["deliveries"])
 
-    def test(self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "", reason: str | None = None) -> Tried:
+    def test(
+        self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "", reason: str | None = None
+    ) -> ProbeResult:
         """Have the server send one signed event of type ``redrive.test`` now."""
-        from redrive.webhooks.probe import Tried
+        from redrive.webhooks.probe import ProbeResult
 
         shown = self._do(name, tenant, actor, "test", {"reason": reason})
         status, fault = shown["status"], shown["fault"]
         seen = (
             Response(status)
             if fault is None
-            else Failure(Phase(shown["phase"]), Fault(fault), shown["sent"], shown["detail"] or "")
+            else TransportFailure(Phase(shown["phase"]), Fault(fault), shown["sent"], shown["detail"] or "")
         )
         end = Outcome(OutcomeKind(shown["outcome"]), Category(shown["category"]), status=status)
-        return Tried(seen, end, shown["duration_us"])
+        return ProbeResult(seen, end, shown["duration_us"])
 
     def schemas(self, *, actor: str = "") -> dict[str, Any]:
         """Return the payload JSON Schemas, by event type."""

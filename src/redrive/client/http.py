@@ -15,7 +15,7 @@ from urllib3 import BaseHTTPResponse
 from urllib3.exceptions import HTTPError
 
 from redrive import errors
-from redrive.client.pool import Pool
+from redrive.client.pool import ClientConnectionPool
 from redrive.domain.actor import Actor, Role, is_confined
 from redrive.domain.identity import from_text, is_id
 from redrive.domain.payload import canonical_json
@@ -58,7 +58,7 @@ class Http:
         if not token.isascii() or not token.isprintable():
             raise ConfigError("the API token contains a non-ASCII or control character", param="token")
         self.where = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
-        self._pool = Pool(self.where, timeout_s)
+        self._pool = ClientConnectionPool(self.where, timeout_s)
         self._base_path = parts.path.rstrip("/") + BELOW
         self._headers = {"authorization": f"Bearer {token}", "content-type": "application/json"}
         self._patience_s = patience_s

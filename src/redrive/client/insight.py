@@ -9,12 +9,12 @@ from typing import Any
 from redrive.client.http import Http
 from redrive.client.records import record
 from redrive.client.remote import RemoteService, remote
-from redrive.doctor.diagnosis import Diagnosis, Suspect
-from redrive.doctor.entry import Entry, Step
-from redrive.doctor.history import Budget, Delivery, Opened
-from redrive.doctor.rules import Finding, Rule
+from redrive.doctor.diagnosis import Diagnosis, ProblemGroup
+from redrive.doctor.entry import LogEntry, LogStep
+from redrive.doctor.history import AttemptSeries, LoggedDelivery, SeriesReason
+from redrive.doctor.rules import DoctorFinding, Rule
 from redrive.domain.values import utc_us
-from redrive.insight.situation import Does, FailingDestination, is_incident
+from redrive.insight.situation import FailingDestination, HealthLevel, is_incident
 from redrive.insight.why import Insight
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import TimelineEntry
@@ -25,9 +25,9 @@ class RemoteInsight(RemoteService):
 
     why = remote(Insight.why)
     explain = remote(Insight.explain)
-    figures = remote(Insight.figures)
+    statistics = remote(Insight.statistics)
 
-    def closed(self, found: Sequence[GateView], now: int, *, actor: str = "") -> list[str]:
+    def describe_blocks(self, found: Sequence[GateView], now: int, *, actor: str = "") -> list[str]:
         """Describe each scope's block or open circuit breaker. The text is empty if it has neither."""
         told = {
             (one["kind"], one["name"]): one["text"]
@@ -35,12 +35,12 @@ class RemoteInsight(RemoteService):
         }
         return [told.get((view.kind, view.name), "") for view in found]
 
-    def failing(self, *, actor: str = "") -> list[FailingDestination]:
+    def failing_destinations(self, *, actor: str = "") -> list[FailingDestination]:
         """List failing destinations with waiting deliveries or dead letters from the last day, worst first."""
         return [
             FailingDestination(one["destination"], one["name"], one["since_at"] and _at(one["since_at"]))
             for one in self._http.acting_as(actor).get("/overview", lately="24h")["destinations"]
-            if is_incident(one["destination"], Does[one["does"].upper()], one["waits"] + one["dead"])
+            if is_incident(one["destination"], HealthLevel[one["does"].upper()], one["waits"] + one["dead"])
         ]
 
 
@@ -55,7 +55,7 @@ class RemoteHistory(RemoteService):
         """Return a destination's timeline of configuration changes, throttling and dead letters."""
         return self._of(destination_id, actor)
 
-    def deaths(self, destination_id: str, *, actor: str = "") -> Sequence[TimelineEntry]:
+    def dead_letters(self, destination_id: str, *, actor: str = "") -> Sequence[TimelineEntry]:
         """Return no entries, because :meth:`destination` already includes dead letters."""
         return ()
 
@@ -86,19 +86,21 @@ def examined(http: Http) -> Diagnosis:
     )
 
 
-def _suspect(shown: dict[str, Any]) -> Suspect:
-    findings = tuple(Finding(Rule(one["rule"]), one["evidence"]) for one in shown["findings"])
-    delivery = Delivery(shown["event"] or "", shown["destination"] or "", tuple(map(_budget, shown["budgets"])))
-    return Suspect(findings, delivery, shown["deliveries"], shown["attempts"], shown["of_destination"])
+def _suspect(shown: dict[str, Any]) -> ProblemGroup:
+    findings = tuple(DoctorFinding(Rule(one["rule"]), one["evidence"]) for one in shown["findings"])
+    delivery = LoggedDelivery(shown["event"] or "", shown["destination"] or "", tuple(map(_budget, shown["budgets"])))
+    return ProblemGroup(findings, delivery, shown["deliveries"], shown["attempts"], shown["of_destination"])
 
 
-def _budget(shown: dict[str, Any]) -> Budget:
+def _budget(shown: dict[str, Any]) -> AttemptSeries:
     job, delivered_at = shown["job"], None if shown["delivered_at"] is None else _at(shown["delivered_at"])
     producer, release = shown["producer"] or "", shown["release"] or ""
-    entries = [Entry(_at(shown["opened_at"]), job, Step.ENQUEUED, producer=producer, release=release)]
+    entries = [LogEntry(_at(shown["opened_at"]), job, LogStep.ENQUEUED, producer=producer, release=release)]
     if delivered_at is not None:
-        entries.append(Entry(delivered_at, job, Step.DELIVERED))
-    return Budget(job, Opened(shown["opened"]), tuple(entries), shown["attempts"], 0, None, None, delivered_at)
+        entries.append(LogEntry(delivered_at, job, LogStep.DELIVERED))
+    return AttemptSeries(
+        job, SeriesReason(shown["opened"]), tuple(entries), shown["attempts"], 0, None, None, delivered_at
+    )
 
 
 def _at(text: str) -> int:

@@ -17,13 +17,13 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import Key
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.limits.gates import GateView
-from redrive.ledger.limits.pauses import Board
+from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.queries.criteria import NO_DESTINATION, NOWHERE, PARAMETERS
-from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
+from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.queries.search import Page
 from redrive.ledger.records import (
     Count,
-    DeadCount,
+    DeadLetterCount,
     DeadLetterView,
     DeliveryView,
     ErrorGroup,
@@ -34,7 +34,7 @@ from redrive.ledger.records import (
 from redrive.ledger.stats.fleet import DueView
 from redrive.ledger.stats.load import Load
 from redrive.ledger.tables.retention import RetentionView
-from redrive.operations.naming import Meant
+from redrive.operations.naming import ResolvedScopes
 from redrive.operations.operator_api import Operations
 
 PAGE = 50
@@ -46,7 +46,7 @@ def times(since: int | None, until: int | None) -> dict[str, str | None]:
     return {name: None if at is None else iso(at) for name, at in (("since", since), ("until", until))}
 
 
-def _query(filters: DeadFilter | DeliveryFilter) -> dict[str, Any]:
+def _query(filters: DeadLetterFilter | DeliveryFilter) -> dict[str, Any]:
     """Encode the shared filter parameters. Reject fields that the API lacks, because omitting one would match more."""
     for name in ("event_types", "hold", "due_at"):
         if getattr(filters, name, None) is not None:
@@ -59,12 +59,12 @@ def delivery_query(filters: DeliveryFilter) -> dict[str, Any]:
     return {**_query(filters), "state": [one.label for one in filters.dispositions or ()], "held": filters.held}
 
 
-def dead_query(filters: DeadFilter) -> dict[str, Any]:
+def dead_query(filters: DeadLetterFilter) -> dict[str, Any]:
     """Convert a dead letter filter to request parameters."""
     return _query(filters) | ({} if filters.deliveries is None else {"deliveries": list(filters.deliveries)})
 
 
-def _none(filters: DeadFilter) -> bool:
+def _none(filters: DeadLetterFilter) -> bool:
     """Return whether the filter has an empty ID list, which a query string cannot express."""
     return filters.deliveries is not None and not filters.deliveries
 
@@ -108,11 +108,11 @@ class RemoteOperations(RemoteService):
         found = self._http.acting_as(actor).get(route("/deliveries/{delivery}/payload", delivery=delivery_id))
         return found["content_type"], base64.b64decode(found["payload_base64"])
 
-    def dead(
-        self, filters: DeadFilter | None = None, *, after: str | None = None, limit: int = PAGE, actor: str = ""
+    def dead_letters(
+        self, filters: DeadLetterFilter | None = None, *, after: str | None = None, limit: int = PAGE, actor: str = ""
     ) -> Page[DeadLetterView]:
         """Return a page of dead letters, newest first."""
-        chosen = filters or DeadFilter()
+        chosen = filters or DeadLetterFilter()
         if _none(chosen):
             return Page([], None)
         state = None if chosen.state is None else chosen.state.value
@@ -121,18 +121,20 @@ class RemoteOperations(RemoteService):
         )
         return Page([record(DeadLetterView, one) for one in page["items"]], page["next"])
 
-    def dead_counts(self, filters: DeadFilter | None = None, *, actor: str = "") -> Sequence[DeadCount]:
+    def dead_letter_counts(
+        self, filters: DeadLetterFilter | None = None, *, actor: str = ""
+    ) -> Sequence[DeadLetterCount]:
         """Count open dead letters by destination, cause and category."""
         if filters is not None and _none(filters):
             return []
-        found = self._http.acting_as(actor).get("/dead-letters/counts", **dead_query(filters or DeadFilter()))
-        return [record(DeadCount, one) for one in found["items"]]
+        found = self._http.acting_as(actor).get("/dead-letters/counts", **dead_query(filters or DeadLetterFilter()))
+        return [record(DeadLetterCount, one) for one in found["items"]]
 
-    def dead_errors(self, filters: DeadFilter | None = None, *, actor: str = "") -> Sequence[ErrorGroup]:
+    def dead_letter_errors(self, filters: DeadLetterFilter | None = None, *, actor: str = "") -> Sequence[ErrorGroup]:
         """Group open dead letters by handler, exception class and location."""
         if filters is not None and _none(filters):
             return []
-        found = self._http.acting_as(actor).get("/dead-letters/errors", **dead_query(filters or DeadFilter()))
+        found = self._http.acting_as(actor).get("/dead-letters/errors", **dead_query(filters or DeadLetterFilter()))
         return [record(ErrorGroup, one) for one in found["items"]]
 
     def retention(self, *, actor: str = "") -> RetentionView:
@@ -155,11 +157,11 @@ class RemoteOperations(RemoteService):
 
     # The CLI uses these lookups when it enqueues. Over the API, it relies on the enqueue response instead.
 
-    def flagged(self, delivery_ids: Iterable[str]) -> list[str]:
+    def exceeded_limits(self, delivery_ids: Iterable[str]) -> list[str]:
         """Return an empty list. The API does not report exceeded queue depth limits."""
         return []
 
-    def look_alike(self, key: Key, identities: Callable[[Key], bytes], *, event: bool = False) -> Key | None:
+    def find_similar_key(self, key: Key, identities: Callable[[Key], bytes], *, event: bool = False) -> Key | None:
         """Return None. The API cannot search for similar keys."""
         return None
 
@@ -178,7 +180,7 @@ class RemoteNaming(RemoteService):
         )
         return {one["destination_id"]: (one["tenant"], one["name"]) for one in found}
 
-    def unknown(self, filters: DeadFilter | DeliveryFilter, *, actor: str = "") -> NotFound | None:
+    def unknown(self, filters: DeadLetterFilter | DeliveryFilter, *, actor: str = "") -> NotFound | None:
         """Return None. The API reports unknown names only for replays and discards."""
         return None
 
@@ -186,12 +188,12 @@ class RemoteNaming(RemoteService):
         """Map destination IDs to display names."""
         return {one: name for one, (_, name) in self.destinations(actor).items()}
 
-    def meant(self, gate: Gate, *, tenant: str | None = None, as_is: bool = False, actor: str = "") -> Meant:
+    def resolve(self, gate: Gate, *, tenant: str | None = None, as_is: bool = False, actor: str = "") -> ResolvedScopes:
         """Resolve a destination name within ``tenant``. Any other scope is returned unchanged."""
         if gate.kind is GateKind.DESTINATION and tenant is not None:
             path = route("/destinations/{destination}", destination=gate.name)
             gate = Gate(gate.kind, self._http.acting_as(actor).get(path, tenant=tenant)["destination_id"])
-        return Meant((gate,), (True,), None, False)
+        return ResolvedScopes((gate,), (True,), None, False)
 
     def destination_key(
         self, name: str, *, tenant: str | None = None, handler: str | None = None, actor: str = ""
@@ -203,12 +205,12 @@ class RemoteNaming(RemoteService):
 class RemotePausing(RemoteService):
     """Blocking client for :class:`~redrive.operations.pausing.Pausing`, which documents the arguments."""
 
-    def board(self, *, tenant: str | None = None, actor: str = "") -> Board:
+    def active_pauses(self, *, tenant: str | None = None, actor: str = "") -> ActivePauses:
         """Return the active pauses.
 
         Pauses of a credential scope are included, but the result cannot tell which deliveries they apply to.
         """
-        return Board(
+        return ActivePauses(
             tuple(record(PauseView, one) for one in self._http.acting_as(actor).pages("/pauses", tenant=tenant))
         )
 

@@ -40,14 +40,14 @@ class _TlsConnection(_Connection, HTTPSConnection):
     pass
 
 
-class Pool:
+class ClientConnectionPool:
     """Keep-alive connections to one origin. Thread-safe."""
 
     def __init__(self, origin: str, timeout_s: float) -> None:
         self._origin = origin
         self._timeout_s = timeout_s
         self._pool = self._create()
-        fork.in_child(self, Pool._after_fork)
+        fork.in_child(self, ClientConnectionPool._after_fork)
 
     def request(self, method: str, path: str, body: bytes | None, headers: Mapping[str, str]) -> BaseHTTPResponse:
         """Send one request and read its response, without retries or redirects."""

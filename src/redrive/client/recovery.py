@@ -15,13 +15,13 @@ from redrive.client.records import record
 from redrive.client.remote import RemoteService, remote
 from redrive.domain.etags import threshold_etag
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.domain.release import State
+from redrive.domain.release import ReplayState
 from redrive.errors import InvalidInput
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import iso
-from redrive.recovery.dead_letters import Seen
-from redrive.recovery.plans import Item, Pacing, Plans
-from redrive.recovery.preview import Selection, Survey
+from redrive.recovery.dead_letters import DiscardPreview
+from redrive.recovery.plans import Pacing, Plans, ReplayItem
+from redrive.recovery.preview import PlanPreview, Selection
 from redrive.recovery.releases import Releases
 from redrive.recovery.resend import OVERRIDES, Resend
 
@@ -52,11 +52,11 @@ class RemotePlans(RemoteService):
     _approve = remote(Plans.approve)  # the library requires an actor for these two, and the client does not
     _reject = remote(Plans.reject)
 
-    def look(self, selection: Selection | Resend, *, actor: str = "", unpaused: bool = False) -> Survey:
+    def preview(self, selection: Selection | Resend, *, actor: str = "", unpaused: bool = False) -> PlanPreview:
         """Preview which dead letters a replay would include and exclude, without changing anything."""
         body = {**_wanted(selection), "unpaused": unpaused or None}
         shown = self._http.acting_as(actor).post(f"{_path(selection)}/preview", body, repeat=True)
-        return record(Survey, {**shown, "letters": [(0, 0, False)] * shown["selected"]})
+        return record(PlanPreview, {**shown, "letters": [(0, 0, False)] * shown["selected"]})
 
     def create(
         self,
@@ -65,7 +65,7 @@ class RemotePlans(RemoteService):
         reason: str,
         actor: str = "",
         pacing: Pacing | None = None,
-        seen: Survey | None = None,
+        seen: PlanPreview | None = None,
         start: bool = False,
         attended: bool = False,
     ) -> RedriveView:
@@ -89,7 +89,7 @@ class RemotePlans(RemoteService):
         rules = record(RecoveryRules, {"good_for" if name == "good_for_us" else name: shown[name] for name in shown})
         return replace(rules, proof_for=frozenset(rules.proof_for))
 
-    def approve_over(
+    def set_approval_threshold(
         self, most: int | None, *, reason: str, actor: str = "", seen: RecoveryRules | None = None
     ) -> None:
         """Require a second person's approval for plans with more than ``most`` deliveries. None disables approvals."""
@@ -109,12 +109,12 @@ class RemotePlans(RemoteService):
 
     def items(
         self, redrive_id: str, *, actor: str = "", after: str | None = None, limit: int = 50
-    ) -> tuple[Sequence[Item], str | None]:
+    ) -> tuple[Sequence[ReplayItem], str | None]:
         """Return a page of a replay's deliveries, oldest first, and the next page's cursor."""
         page = self._http.acting_as(actor).get(
             route("/redrives/{redrive}/items", redrive=redrive_id), after=after, limit=limit
         )
-        return [record(Item, one) for one in page["items"]], page["next"]
+        return [record(ReplayItem, one) for one in page["items"]], page["next"]
 
     def approve(self, redrive_id: str, *, reason: str, actor: str = "", digest: str | None = None) -> RedriveView:
         """Approve another user's plan."""
@@ -155,23 +155,25 @@ class RemoteReleases(RemoteService):
             seen(view)
             if view.progress != before:
                 before, end = view.progress, time.monotonic() + wait_s
-            settled = not view.progress.under_way and view.state is not State.RELEASING
+            settled = not view.progress.under_way and view.state is not ReplayState.RELEASING
             if settled or time.monotonic() >= end or stop.wait(_POLL_S):
                 return view
 
 
-class RemoteLetters(RemoteService):
-    """Blocking client for :class:`~redrive.recovery.dead_letters.Letters`, which documents the arguments."""
+class RemoteDeadLetters(RemoteService):
+    """Blocking client for :class:`~redrive.recovery.dead_letters.DeadLetters`, which documents the arguments."""
 
-    def look(self, selection: Selection, *, actor: str = "") -> Seen:
+    def preview(self, selection: Selection, *, actor: str = "") -> DiscardPreview:
         """Preview a discard without changing anything."""
         found = self._http.acting_as(actor).post("/dead-letters/discard/preview", _chosen(selection), repeat=True)
-        return record(Seen, found)
+        return record(DiscardPreview, found)
 
-    def approve_discard(self, selection: Selection, *, reason: str, actor: str = "", seen: Seen | None = None) -> Seen:
+    def approve_discard(
+        self, selection: Selection, *, reason: str, actor: str = "", seen: DiscardPreview | None = None
+    ) -> DiscardPreview:
         """Allow a different user to discard exactly these dead letters."""
         body = {**_chosen(selection), "reason": reason, "digest": None if seen is None else seen.digest}
-        return record(Seen, self._http.acting_as(actor).post("/dead-letters/discard/approve", body))
+        return record(DiscardPreview, self._http.acting_as(actor).post("/dead-letters/discard/approve", body))
 
     def correct(
         self, delivery_id: str, payload: Any, *, reason: str, actor: str = "", doubts_settled: bool = False
@@ -195,7 +197,7 @@ class RemoteLetters(RemoteService):
         reason: str,
         actor: str = "",
         applied: bool = False,
-        seen: Seen | None = None,
+        seen: DiscardPreview | None = None,
     ) -> int:
         """Close dead letters permanently and return the number closed.
 

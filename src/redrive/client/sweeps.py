@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime
 
 from redrive.cleanup.report import SweepView, TenantView
-from redrive.cleanup.sweeps import Due, Sweeps
+from redrive.cleanup.sweeps import Sweeps, TenantBacklog
 from redrive.client.http import route
 from redrive.client.records import record
 from redrive.client.remote import RemoteService, remote
@@ -30,10 +30,10 @@ class RemoteSweeps(RemoteService):
 
     def plan(
         self, policy: str, at: datetime | None = None, after: str | None = None, *, actor: str = ""
-    ) -> Iterator[Due]:
+    ) -> Iterator[TenantBacklog]:
         """Count each tenant's expired and held rows, without deleting anything."""
         found = self._http.acting_as(actor).pages("/sweeps/preview", after, policy=policy, at=_iso(at))
-        return (record(Due, one) for one in found)
+        return (record(TenantBacklog, one) for one in found)
 
     def latest(
         self, policy: str | None = None, limit: int = 100, *, after: str | None = None, actor: str = ""

@@ -37,7 +37,7 @@ _WORDS: Final = {
 }
 
 
-class Expected(Exception):
+class InvalidSetting(Exception):
     """An invalid setting. Describes the expected value but never the actual one, which may be a misplaced secret."""
 
 
@@ -119,13 +119,13 @@ def _ports_from_text(raw: Any) -> list[Any]:
 def _handlers_from_text(raw: Any) -> list[Any]:
     patterns = _list_from_text(raw)
     if raw and not patterns:  # an unset shell variable must not select every handler
-        raise Expected("at least one handler name")
+        raise InvalidSetting("at least one handler name")
     return patterns
 
 
 def _list(raw: Any) -> list[Any]:
     if not isinstance(raw, tuple | list):
-        raise Expected("a list")
+        raise InvalidSetting("a list")
     return list(raw)
 
 
@@ -142,7 +142,7 @@ def _ledger(raw: Any, name: str) -> str:
 def _import_path(raw: Any, name: str) -> str:
     module, _, attribute = string(raw, name).partition(":")
     if not all(part.isidentifier() for part in (*module.split("."), *attribute.split("."))):
-        raise Expected("module:attribute, for example shop.tasks:app")
+        raise InvalidSetting("module:attribute, for example shop.tasks:app")
     return str(raw)
 
 
@@ -151,16 +151,16 @@ def _size(raw: Any, name: str) -> int:
         digits = raw.rstrip("BKMiIbkm ")
         unit = raw[len(digits) :].strip().upper()
         if not digits.isascii() or not digits.isdecimal() or len(digits) > 12 or unit not in _UNITS:
-            raise Expected("a size in bytes, for example 65536, 256KiB or 1MiB")
+            raise InvalidSetting("a size in bytes, for example 65536, 256KiB or 1MiB")
         raw = int(digits) * _UNITS[unit]
     if isinstance(raw, bool) or not isinstance(raw, int) or not 1 <= raw <= 256 * MIB:
-        raise Expected("1 byte to 256 MiB")
+        raise InvalidSetting("1 byte to 256 MiB")
     return raw
 
 
 def _seconds(raw: Any, name: str) -> float:
     if isinstance(raw, bool) or not isinstance(raw, int | float | str):
-        raise Expected("a duration, for example 30, 2.5 or '500ms'")
+        raise InvalidSetting("a duration, for example 30, 2.5 or '500ms'")
     return duration_us(raw, name) / 1e6
 
 
@@ -180,7 +180,7 @@ def _share(raw: Any, name: str) -> float:
     try:
         return float(raw)
     except (TypeError, ValueError):
-        raise Expected("a number from 0 to 1") from None
+        raise InvalidSetting("a number from 0 to 1") from None
 
 
 def _address(raw: Any, name: str) -> tuple[str, int] | None:
@@ -188,14 +188,14 @@ def _address(raw: Any, name: str) -> tuple[str, int] | None:
         return None
     host, _, port = string(raw, name).rpartition(":")
     if not host or not port.isascii() or not port.isdecimal() or len(port) > 5 or int(port) > 65_535:
-        raise Expected(f"an address and a port, for example 127.0.0.1:8787, or {OFF}")
+        raise InvalidSetting(f"an address and a port, for example 127.0.0.1:8787, or {OFF}")
     return host.strip("[]"), int(port)
 
 
 def _public_url(raw: Any, name: str) -> str:
     match = _PUBLIC_URL.fullmatch(string(raw, name))
     if match is None:
-        raise Expected("a URL such as https://ops.example.com/redrive, or a path such as /redrive")
+        raise InvalidSetting("a URL such as https://ops.example.com/redrive, or a path such as /redrive")
     # Browsers send the Origin header in lower case and without a default port.
     origin = (match["origin"] or "").lower()
     return origin.removesuffix(":443" if origin.startswith("https:") else ":80") + match["prefix"]
@@ -205,7 +205,7 @@ def _proxies(raw: Any, name: str) -> tuple[str, ...]:
     try:
         return tuple(str(ip_network(item)) for item in _strings(raw, name))
     except ValueError:
-        raise Expected("a list of IP addresses or networks, for example 10.0.0.5 or 10.0.0.0/24") from None
+        raise InvalidSetting("a list of IP addresses or networks, for example 10.0.0.5 or 10.0.0.0/24") from None
 
 
 def table(parse: Callable[[Mapping[str, Any]], Any], summary: str | None = None) -> ValueType:
@@ -213,7 +213,7 @@ def table(parse: Callable[[Mapping[str, Any]], Any], summary: str | None = None)
 
     def read(raw: Any, name: str) -> Any:
         if not isinstance(raw, Mapping):
-            raise Expected("a table in a file, for example [limits.all]")
+            raise InvalidSetting("a table in a file, for example [limits.all]")
         return parse(raw)
 
     def display(value: Any) -> str | None:

@@ -35,7 +35,7 @@ from redrive.bridge.settings import QueueSettings, parse_queues
 from redrive.cleanup.options import parse_policies
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.config.limits import parse_breaker, parse_limits
-from redrive.config.parsers import MIB, Expected, Setting, setting
+from redrive.config.parsers import MIB, InvalidSetting, Setting, setting
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, Limit
 from redrive.domain.options import errors_at
@@ -426,5 +426,5 @@ def _read(name: str, raw: Any, layer: _Layer) -> Any:
     with errors_at(layer.where(name), param=name, kind=ConfigError):
         try:
             return READERS[name](raw, layer.text)
-        except Expected as exc:
+        except InvalidSetting as exc:
             raise InvalidInput(f"{name} must be {exc}") from None

@@ -16,7 +16,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Message, Send
 
-from redrive.auth.denials import Refusals
+from redrive.auth.denials import DenialRecorder
 from redrive.auth.resolver import ResolveActor, from_own_page, resolved
 from redrive.auth.tokens import SESSION
 from redrive.domain.actor import Actor, Role
@@ -62,7 +62,7 @@ class Access:
         self.origin = origin
         self._failures: Counter[str] = Counter()
         self._minute = 0
-        self._denials = Refusals(app, 1, together=True)
+        self._denials = DenialRecorder(app, 1, together=True)
 
     @property
     def guests(self) -> bool:
@@ -89,7 +89,7 @@ class Access:
 
     def holder(self, session: str) -> Actor:
         """Return the user that owns a session. Raises :class:`Unauthenticated` for an invalid session."""
-        return self._app.tokens.actor(session, source="console")
+        return self._app.tokens.authenticate(session, source="console")
 
     async def check_page(self, request: Request, doing: str) -> None:
         """Reject a cross-site POST with :class:`Forbidden` and record it in the audit log."""

@@ -12,13 +12,13 @@ from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route, Router
 from starlette.types import Receive, Scope, Send
 
-from redrive.auth.denials import Refusals
+from redrive.auth.denials import DenialRecorder
 from redrive.auth.resolver import ResolveActor
 from redrive.config.recovery import with_file_rules
 from redrive.console import error_page as failing
 from redrive.console.access import TOKEN, Access, guarded, read_form
-from redrive.console.background_queries import Late
-from redrive.console.metrics import Scraping
+from redrive.console.background_queries import BackgroundQueries
+from redrive.console.metrics import MetricsEndpoint
 from redrive.console.pages import (
     audit,
     bulk,
@@ -40,7 +40,7 @@ from redrive.console.pages import (
     workers,
 )
 from redrive.console.pages import legend as signs
-from redrive.console.request_context import SEEN, THEME, THEMES, Asked, Visit, assets
+from redrive.console.request_context import SEEN, THEME, THEMES, RequestContext, UserContext, assets
 from redrive.domain.actor import Actor, Role, permit
 from redrive.errors import Forbidden, LedgerError, NotFound, RedriveError, Unauthenticated
 
@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from redrive.app import Redrive
 
 _YEAR_S: Final = 31_536_000
-Page = Callable[[Visit], Response]
+Page = Callable[[UserContext], Response]
 
 
 class Action(NamedTuple):
@@ -168,8 +168,8 @@ class Console:
             app.recovery = with_file_rules(app.recovery, app.url, app.environment)
         self._app = app
         self._access = Access(app, resolve_actor, origin)
-        self._refusals = Refusals(app)
-        self._late = Late()
+        self._refusals = DenialRecorder(app)
+        self._late = BackgroundQueries()
         routes = [
             Route("/static/{name}", self._asset),
             Route("/sign-in", self._sign_in_page, methods=["GET"]),
@@ -177,7 +177,7 @@ class Console:
             Route("/sign-in/{link}", self._follow_link, methods=["GET"]),
             Route("/sign-out", self._sign_out, methods=["POST"]),
             Route("/theme", self._theme, methods=["POST"]),
-            Route("/metrics", Scraping(app, self._access, self._refusals).answer, methods=["GET"]),
+            Route("/metrics", MetricsEndpoint(app, self._access, self._refusals).answer, methods=["GET"]),
             *(Route(path, self._page_endpoint(page), methods=["GET"]) for path, page in PAGES.items()),
             *(Route(path, self._action_endpoint(action), methods=["POST"]) for path, action in ACTIONS.items()),
             Route("/{path:path}", self._page_endpoint(_missing), methods=["GET", "POST", "PUT", "PATCH", "DELETE"]),
@@ -203,7 +203,7 @@ class Console:
 
     async def _answer(self, request: Request, page: Page, action: Action | None) -> Response:
         doing = action.doing if action is not None else "view a page"
-        asked = Asked(self._app, request, {}, None if action is None else _form_page(action, request))
+        asked = RequestContext(self._app, request, {}, None if action is None else _form_page(action, request))
         try:
             if action is not None:
                 await self._access.check_page(request, doing)
@@ -221,12 +221,12 @@ class Console:
             return await self._offer_resubmit(asked, action, secret.strip())
         return RedirectResponse(asked.href("/sign-in", next=asked.here if asked.here != "/" else None), 303)
 
-    async def _visited(self, asked: Asked, actor: Actor, page: Page, action: Action | None) -> Response:
+    async def _visited(self, asked: RequestContext, actor: Actor, page: Page, action: Action | None) -> Response:
         access = self._access
-        visit = Visit(asked, actor, self._refusals, self._late, guest=access.guests, origin=access.origin)
+        visit = UserContext(asked, actor, self._refusals, self._late, guest=access.guests, origin=access.origin)
         return await run_in_threadpool(_run_view, visit, page, action)
 
-    async def _offer_resubmit(self, asked: Asked, action: Action, secret: str) -> Response:
+    async def _offer_resubmit(self, asked: RequestContext, action: Action, secret: str) -> Response:
         """Handle a form posted without a session, usually because the session expired.
 
         The response says that the action was not performed and offers to sign in and resubmit. The input is kept only
@@ -254,11 +254,11 @@ class Console:
     # --- signing in and out --------------------------------------------------------------------------
 
     async def _sign_in_page(self, request: Request) -> Response:
-        asked = Asked(self._app, request, {})
+        asked = RequestContext(self._app, request, {})
         return await run_in_threadpool(asked.render, "sign-in.html", next=asked.given("next"))
 
     async def _sign_in(self, request: Request) -> Response:
-        asked = Asked(self._app, request, {})
+        asked = RequestContext(self._app, request, {})
         try:
             await self._access.check_page(request, "sign in")
             form = await read_form(request)
@@ -272,7 +272,7 @@ class Console:
 
     async def _follow_link(self, request: Request) -> Response:
         """Sign in with a one-time link, and respond with a page that forwards to the overview."""
-        asked = Asked(self._app, request, {})
+        asked = RequestContext(self._app, request, {})
         if request.method == "HEAD":  # link checkers must not consume the link
             return Response()
         try:
@@ -285,7 +285,7 @@ class Console:
         return response
 
     async def _sign_out(self, request: Request) -> Response:
-        asked = Asked(self._app, request, {})
+        asked = RequestContext(self._app, request, {})
         response = RedirectResponse(asked.href("/sign-in"), 303)
         try:
             await self._access.check_page(request, "sign out")
@@ -298,7 +298,7 @@ class Console:
 
     async def _theme(self, request: Request) -> Response:
         """Cycle through the light, dark and system themes."""
-        asked = Asked(self._app, request, {})
+        asked = RequestContext(self._app, request, {})
         try:
             await self._access.check_page(request, "change the theme")
             form = await read_form(request)
@@ -316,7 +316,7 @@ def _form_page(action: Action, request: Request) -> str:
     return re.sub(r"{(\w+)[^}]*}", lambda name: str(request.path_params[name[1]]), _AT[action.page])
 
 
-def _run_view(visit: Visit, page: Page, action: Action | None) -> Response:
+def _run_view(visit: UserContext, page: Page, action: Action | None) -> Response:
     """Authorize and run a view, converting exceptions to error pages."""
     try:
         try:
@@ -356,13 +356,13 @@ def _doing(action: Action | None) -> str:
     return action.doing if action is not None else "view this page"
 
 
-def _audit_denial(visit: Visit, exc: Forbidden, action: Action | None) -> int | None:
+def _audit_denial(visit: UserContext, exc: Forbidden, action: Action | None) -> int | None:
     """Record a permission denial in the audit log and return its entry number."""
     target = visit.request.path_params.get("id")
     return visit.refusals.tell(visit.actor, f"{_doing(action)} {target or ''}".strip()[:200], exc.message)
 
 
-def _denied(visit: Visit, exc: Forbidden, action: Action | None, entry: int | None) -> Response:
+def _denied(visit: UserContext, exc: Forbidden, action: Action | None, entry: int | None) -> Response:
     response = visit.page(
         "denied.html",
         "",
@@ -370,17 +370,17 @@ def _denied(visit: Visit, exc: Forbidden, action: Action | None, entry: int | No
         doing=_doing(action),
         why=exc,
         back=visit.came_from if action is None else visit.back(visit.here),
-        entry=entry if visit.actor.sees_all else None,
+        entry=entry if visit.actor.is_unrestricted else None,
     )
     response.status_code = exc.http_status
     return response
 
 
-def _refused(asked: Asked, exc: RedriveError) -> Response:
+def _refused(asked: RequestContext, exc: RedriveError) -> Response:
     if isinstance(exc, Unauthenticated):
         return RedirectResponse(asked.href("/sign-in"), 303)
     return failing.refused(asked, exc)
 
 
-def _missing(visit: Visit) -> Response:
+def _missing(visit: UserContext) -> Response:
     raise NotFound("page not found")

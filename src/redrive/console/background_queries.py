@@ -34,7 +34,7 @@ def takes_us(many: int) -> int:
     return (many // _PER_SECOND + 1) * 1_000_000
 
 
-class Task:
+class BackgroundQuery:
     """A slow console query, running or finished. ``about`` holds metadata that is available before the result."""
 
     def __init__(self, about: Any) -> None:
@@ -79,18 +79,18 @@ class Task:
             self._future.set_result(found)
 
 
-class Late:
+class BackgroundQueries:
     """A console's background tasks, deduplicated by name."""
 
     def __init__(self) -> None:
         self._previews = DaemonExecutor(_MAX_PREVIEWS, "redrive-console-looks")
         self._writes = DaemonExecutor(1, "redrive-console-decisions")
         self._lock = threading.Lock()
-        self._known: dict[Hashable, Task] = {}
+        self._known: dict[Hashable, BackgroundQuery] = {}
         self._busy = 0
         self._saved_interval_s = 0.0
 
-    def find(self, name: Hashable) -> Task | None:
+    def find(self, name: Hashable) -> BackgroundQuery | None:
         """Return the newest task with this name, running or finished."""
         return self._known.get(name)
 
@@ -103,7 +103,7 @@ class Late:
         good_s: float = 0.0,
         beside: bool = True,
         decided: bool = False,
-    ) -> Task:
+    ) -> BackgroundQuery:
         """Start a task, or return a running or recently successful one with the same name.
 
         Args:
@@ -119,7 +119,7 @@ class Late:
             found = self._known.get(names[0])
             if found is not None and (not found.done or (found.age_s < good_s and not found.failed)):
                 return found
-            made = Task(about)
+            made = BackgroundQuery(about)
             if beside:  # submit before registering, so that a task that fails to start never appears to be running
                 (self._writes if decided else self._previews).submit(self._run, made, do)
             for name in names:
@@ -133,7 +133,7 @@ class Late:
             made.run(do)
         return made
 
-    def _run(self, task: Task, do: Callable[[], Any]) -> None:
+    def _run(self, task: BackgroundQuery, do: Callable[[], Any]) -> None:
         with self._lock:
             if not self._busy:
                 self._saved_interval_s = sys.getswitchinterval()

@@ -7,8 +7,8 @@ from typing import Final, NamedTuple
 
 from redrive.console.formatting import clock
 from redrive.domain.gates import Rate
-from redrive.domain.release import Progress
-from redrive.insight.destination_health import Slice
+from redrive.domain.release import ReplayProgress
+from redrive.insight.destination_health import TimeBucket
 from redrive.insight.tuning.survival import Curve
 
 _PRECISE_US: Final = 600_000_000
@@ -22,7 +22,7 @@ _LABEL_FLIP_PERCENT: Final = 60.0
 """Position, in percent of the width, beyond which a marker's label moves to its left."""
 
 
-class Bars(NamedTuple):
+class BarChart(NamedTuple):
     """A stacked bar chart of attempt outcomes over time."""
 
     slots: int
@@ -46,7 +46,7 @@ class Bars(NamedTuple):
         return self.mark is not None and self.mark > _LABEL_FLIP_PERCENT
 
 
-class Lines(NamedTuple):
+class LineChart(NamedTuple):
     """A line chart of attempt duration over time."""
 
     slots: int
@@ -56,7 +56,7 @@ class Lines(NamedTuple):
     """SVG points of the p95 line. ``median`` has the same format."""
 
 
-class Steps(NamedTuple):
+class StepChart(NamedTuple):
     """A step chart of cumulative recovery by attempt. Positions are in percent of the width."""
 
     points: str
@@ -71,17 +71,17 @@ class Steps(NamedTuple):
         return self.mark is not None and self.mark > _LABEL_FLIP_PERCENT
 
 
-def steps(curve: Curve, cap: int | None) -> Steps:
+def steps(curve: Curve, cap: int | None) -> StepChart:
     """Build the recovery chart, with an optional marker at the attempt ``cap``."""
     attempts = range(1, len(curve.recovered))
     width = 100 / len(attempts)
     points = (f"{edge * width:.2f},{100 - 100 * curve.recovered[n]:.2f}" for n in attempts for edge in (n - 1, n))
     centres = {n: round((n - 0.5) * width, 2) for n in attempts}
     ticks = tuple(centres.items())[:: -(-len(attempts) // _MAX_TICKS)]
-    return Steps(" ".join(points), ticks, None if cap is None else centres[cap])
+    return StepChart(" ".join(points), ticks, None if cap is None else centres[cap])
 
 
-def bars(slices: Sequence[Slice], now: int, mark_at: int | None = None, planned: int = 0) -> Bars:
+def bars(slices: Sequence[TimeBucket], now: int, mark_at: int | None = None, planned: int = 0) -> BarChart:
     """Build a bar chart, with an optional marker at ``mark_at`` and a line at ``planned`` attempts per bar."""
     most = max([planned, *(one.succeeded + one.failed + one.in_doubt for one in slices)])
     paths: list[list[str]] = [[], [], []]
@@ -97,7 +97,7 @@ def bars(slices: Sequence[Slice], now: int, mark_at: int | None = None, planned:
     mark = None if mark_at is None or mark_at <= begin else round(100 * (mark_at - begin) / span, 1)
     axis = tuple(_short(begin + span * third // 3, now, precise=span < _PRECISE_US) for third in range(4))
     line = 100 - 100 * planned / most if planned else None
-    return Bars(len(slices), most, good, bad, unsure, axis, span // len(slices), mark, line)
+    return BarChart(len(slices), most, good, bad, unsure, axis, span // len(slices), mark, line)
 
 
 def _short(at: int, now: int, *, precise: bool) -> str:
@@ -107,7 +107,7 @@ def _short(at: int, now: int, *, precise: bool) -> str:
     return text[:5] if len(text) == 8 else text[5:]
 
 
-def pace(went_out: Sequence[tuple[int, bool]], since: int, now: int, rate: Rate) -> Bars:
+def pace(went_out: Sequence[tuple[int, bool]], since: int, now: int, rate: Rate) -> BarChart:
     """Chart the deliveries replayed per 10 seconds against the planned rate."""
     begin = max(since, now - _MAX_BARS * _BAR_US)
     count = max(_MIN_BARS, -(-(now - begin) // _BAR_US))
@@ -115,11 +115,11 @@ def pace(went_out: Sequence[tuple[int, bool]], since: int, now: int, rate: Rate)
     for at, failed in went_out:
         if at >= begin:
             parts[min((at - begin) // _BAR_US, count - 1)][failed] += 1
-    slices = [Slice(begin + index * _BAR_US, good, bad, 0, None, None) for index, (good, bad) in enumerate(parts)]
+    slices = [TimeBucket(begin + index * _BAR_US, good, bad, 0, None, None) for index, (good, bad) in enumerate(parts)]
     return bars(slices, begin + count * _BAR_US, planned=round(rate.per_second * _BAR_US / 1_000_000))
 
 
-def lines(slices: Sequence[Slice]) -> Lines | None:
+def lines(slices: Sequence[TimeBucket]) -> LineChart | None:
     """Build the duration chart, or return None if there were no attempts."""
     most = max((one.most_us for one in slices if one.most_us is not None), default=None)
     if not most:
@@ -132,10 +132,10 @@ def lines(slices: Sequence[Slice]) -> Lines | None:
             return f"{shown[0][0]},{shown[0][1]} {shown[0][0] + 1},{shown[0][1]}"
         return " ".join(f"{index}.5,{height}" for index, height in shown)
 
-    return Lines(len(slices), most, points("median_us"), points("most_us"))
+    return LineChart(len(slices), most, points("median_us"), points("most_us"))
 
 
-def portions(progress: Progress) -> list[tuple[str, float, float]]:
+def portions(progress: ReplayProgress) -> list[tuple[str, float, float]]:
     """Return the segments of a replay's progress bar as (CSS class, start, width), in percent."""
     parts = {
         "f-ok": progress.delivered,

@@ -9,7 +9,7 @@ import time
 
 from starlette.responses import Response
 
-from redrive.console.request_context import Asked, Visit
+from redrive.console.request_context import RequestContext, UserContext
 from redrive.domain.actor import Role
 from redrive.errors import LedgerError, RedriveError
 
@@ -17,13 +17,13 @@ _log = logging.getLogger("redrive.console")
 _TITLE = "Error"
 
 
-def refused(asked: Asked, failure: RedriveError) -> Response:
+def refused(asked: RequestContext, failure: RedriveError) -> Response:
     """Render the page for an expected error, such as a missing object or a ledger outage."""
     if isinstance(failure, LedgerError):
         number = secrets.token_hex(6)
         _log.warning("request %s: %s", number, failure.message)
         return _bare(asked, failure.http_status, failure=failure, number=number, posted=False)
-    if isinstance(asked, Visit):
+    if isinstance(asked, UserContext):
         with contextlib.suppress(LedgerError):  # the ledger may have failed since the original error
             response = asked.page("error.html", "", _TITLE, framed=True, failure=failure, ledger=False)
             response.status_code = failure.http_status
@@ -31,24 +31,24 @@ def refused(asked: Asked, failure: RedriveError) -> Response:
     return asked.render("error.html", status=failure.http_status, framed=False, failure=failure, ledger=False)
 
 
-def defect(visit: Visit, exc: Exception, *, posted: bool) -> Response:
+def defect(visit: UserContext, exc: Exception, *, posted: bool) -> Response:
     """Log an unexpected exception and render a 500 page with the log entry's request ID."""
     number = secrets.token_hex(6)
     _log.exception("request %s: unexpected %s", number, type(exc).__name__)
     return _bare(visit, 500, failure=None, number=number, posted=posted)
 
 
-def _bare(asked: Asked, status: int, **facts: object) -> Response:
+def _bare(asked: RequestContext, status: int, **facts: object) -> Response:
     """Render an error page without querying the ledger. Signed-in users still get the navigation."""
     asked.error = None
-    known = {"ledger": True, "framed": isinstance(asked, Visit), "operator": True, **facts}
-    if isinstance(asked, Visit):
+    known = {"ledger": True, "framed": isinstance(asked, UserContext), "operator": True, **facts}
+    if isinstance(asked, UserContext):
         known |= {"nav": "", "title": _TITLE, "state": "", "pauses": (), "going_out": (), "now": _now(asked)}
         known |= {"actor": asked.actor, "guest": asked.guest, "operator": asked.may(Role.OPERATOR)}
     return asked.render("error.html", status=status, **known)
 
 
-def _now(visit: Visit) -> int:
+def _now(visit: UserContext) -> int:
     """Return ledger time, or the local time if the ledger cannot be opened."""
     try:
         return visit.now

@@ -8,13 +8,13 @@ from datetime import datetime
 from enum import Enum
 from typing import Any, Final, TypeVar
 
-from redrive.console.request_context import Asked, Visit
+from redrive.console.request_context import RequestContext, UserContext
 from redrive.domain.instants import read_past
 from redrive.domain.outcome import Category
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import NO_DESTINATION, PARAMETERS, refuse_empty
 from redrive.ledger.queries.criteria import NOWHERE as NOWHERE
-from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
+from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import iso
 
@@ -28,28 +28,28 @@ _PROMINENT: Final = ("tenant", "destination", "category", "since", "doubt")
 """Parameters that the templates lay out themselves. The others appear under "More filters"."""
 _EXPRESSIBLE: Final = {*(one.field for one in PARAMETERS), "state", "doubts_settled", "generations"}
 """Selection fields that a URL can express, that are constant, or that each plan sets again."""
-Filters = TypeVar("Filters", DeadFilter, DeliveryFilter)
+Filters = TypeVar("Filters", DeadLetterFilter, DeliveryFilter)
 
 
-def past(asked: Asked, name: str, now: int) -> int | None:
+def past(asked: RequestContext, name: str, now: int) -> int | None:
     """Parse a parameter such as ``3h`` (ago) or an ISO 8601 time into UTC microseconds."""
     return read_past(asked.given(name), now, name)
 
 
-def between(asked: Asked) -> dict[str, str] | None:
+def between(asked: RequestContext) -> dict[str, str] | None:
     """Convert a form's custom time range to ``since`` and ``until`` parameters. Return None if it is empty."""
     ends = {"since": asked.given("from"), "until": asked.given("to")}
     found = {name: text for name, text in ends.items() if text is not None}
     return {name: text if text.endswith("Z") else f"{text}Z" for name, text in found.items()} or None
 
 
-def check_posted(visit: Visit) -> None:
+def check_posted(visit: UserContext) -> None:
     """Raise :class:`InvalidInput` for an empty filter value in a bulk action, where it would select everything."""
     posted = {**visit.request.query_params, **visit.form}
     refuse_empty({name: posted.get(name) for name in (*_PARAMETERS, "delivery")})
 
 
-def _read(visit: Visit, name: str) -> Any:
+def _read(visit: UserContext, name: str) -> Any:
     """Parse one filter parameter. Return None if it is not set."""
     one, text = _PARAMETERS[name], visit.given(name)
     if text is None:
@@ -67,36 +67,36 @@ def _read(visit: Visit, name: str) -> Any:
     return NO_DESTINATION if (name, text) == ("destination", NOWHERE) else text
 
 
-def destination(visit: Visit) -> str | None:
+def destination(visit: UserContext) -> str | None:
     """Return the destination filter, if set."""
     value: str | None = _read(visit, "destination")
     return value
 
 
-def redrive(visit: Visit) -> str | None:
+def redrive(visit: UserContext) -> str | None:
     """Return the replay ID filter, if set, after checking access to the replay."""
     value: str | None = _read(visit, "redrive")
     return value
 
 
-def doubt(visit: Visit) -> bool | None:
+def doubt(visit: UserContext) -> bool | None:
     """Return the ambiguous outcome filter, if set."""
     value: bool | None = _read(visit, "doubt")
     return value
 
 
-def common(visit: Visit) -> dict[str, Any]:
+def common(visit: UserContext) -> dict[str, Any]:
     """Return the filter arguments shared by deliveries and dead letters, limited to what the user may see."""
     values = {one.field: _read(visit, name) for name, one in _PARAMETERS.items()}
     return {**values, "tenant": visit.tenant, "event_types": visit.event_types}
 
 
-def dead_filter(visit: Visit) -> DeadFilter:
+def dead_filter(visit: UserContext) -> DeadLetterFilter:
     """Build a filter for open dead letters from the request."""
-    return DeadFilter(**common(visit))
+    return DeadLetterFilter(**common(visit))
 
 
-def delivery_ids(visit: Visit) -> tuple[str, ...] | None:
+def delivery_ids(visit: UserContext) -> tuple[str, ...] | None:
     """Return the IDs in the comma-separated ``delivery`` parameter, if set, after checking access to each."""
     text = visit.given("delivery")
     if text is None:
@@ -116,7 +116,7 @@ def more_fields() -> list[dict[str, Any]]:
     return found
 
 
-def absolute_times(filters: DeadFilter | DeliveryFilter) -> dict[str, str]:
+def absolute_times(filters: DeadLetterFilter | DeliveryFilter) -> dict[str, str]:
     """Return a filter's times as query parameters, so that an age such as ``3h`` stops moving."""
     times = {name: getattr(filters, one.field) for name, one in _PARAMETERS.items() if one.kind is datetime}
     return {name: iso(at) for name, at in times.items() if at is not None}
@@ -128,12 +128,12 @@ def cli_options(query: Mapping[str, str]) -> list[str]:
     return [one.option(text != "0" if one.kind is bool else text) for one, text in given]
 
 
-def query(visit: Visit) -> dict[str, str]:
+def query(visit: UserContext) -> dict[str, str]:
     """Return the request's filter parameters, for use in links."""
     return {name: text for name in _PARAMETERS if (text := visit.given(name)) is not None}
 
 
-def as_query(visit: Visit, redrive: RedriveView) -> dict[str, str] | None:
+def as_query(visit: UserContext, redrive: RedriveView) -> dict[str, str] | None:
     """Convert a replay's selection to query parameters. Return None if a URL cannot express it exactly."""
     chosen, sample = redrive.selection, redrive.shown.get("sample")
     if chosen.get("deliveries") == 1 and sample:

@@ -10,13 +10,13 @@ from typing import Final, NamedTuple
 
 from redrive.domain.effect import Ambiguity
 from redrive.domain.outcome import Category
-from redrive.domain.recovery import LeftOut
-from redrive.domain.release import State
+from redrive.domain.recovery import ExclusionReason
+from redrive.domain.release import ReplayState
 from redrive.domain.text import plural as plural
 from redrive.domain.text import tenants_text
 from redrive.domain.units import DAY
 from redrive.insight.explanation import said as said
-from redrive.insight.situation import Does
+from redrive.insight.situation import HealthLevel
 from redrive.ledger.records import Count
 from redrive.ledger.times import distance, iso, span
 
@@ -24,7 +24,7 @@ _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _INSTANT: Final = re.compile(r"(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d)(:\d\d)(?:\.\d+)?Z")
 
 
-class Sign(NamedTuple):
+class Badge(NamedTuple):
     """A status badge: icon, colour class and label."""
 
     icon: str
@@ -32,62 +32,83 @@ class Sign(NamedTuple):
     word: str
 
 
-AMBIGUITIES: Final[Mapping[str | None, Sign]] = {
-    Ambiguity.NO_RESPONSE: Sign("unsure", "warn", "unknown outcome"),
-    Ambiguity.IMPORTED: Sign("unsure", "warn", "unknown outcome"),
-    Ambiguity.EXCEPTION: Sign("unsure", "warn", "may have partly run"),
-    Ambiguity.ERROR_RESPONSE: Sign("unsure", "off", "error response"),
-    Ambiguity.IDEMPOTENT: Sign("yes", "off", "idempotent"),
+AMBIGUITIES: Final[Mapping[str | None, Badge]] = {
+    Ambiguity.NO_RESPONSE: Badge("unsure", "warn", "unknown outcome"),
+    Ambiguity.IMPORTED: Badge("unsure", "warn", "unknown outcome"),
+    Ambiguity.EXCEPTION: Badge("unsure", "warn", "may have partly run"),
+    Ambiguity.ERROR_RESPONSE: Badge("unsure", "off", "error response"),
+    Ambiguity.IDEMPOTENT: Badge("yes", "off", "idempotent"),
 }
-DISPOSITIONS: Final[Mapping[str, Sign]] = {
-    "waiting": Sign("wait", "", "waiting"),
-    "leased": Sign("run", "run", "running"),
-    "held": Sign("pause", "warn", "held"),
-    "delivered": Sign("ok", "off", "delivered"),
-    "no_op": Sign("noop", "off", "no_op"),
-    "dead": Sign("dead", "bad", "dead"),
-    "cancelled": Sign("off", "off", "cancelled"),
+DISPOSITIONS: Final[Mapping[str, Badge]] = {
+    "waiting": Badge("wait", "", "waiting"),
+    "leased": Badge("run", "run", "running"),
+    "held": Badge("pause", "warn", "held"),
+    "delivered": Badge("ok", "off", "delivered"),
+    "no_op": Badge("noop", "off", "no_op"),
+    "dead": Badge("dead", "bad", "dead"),
+    "cancelled": Badge("off", "off", "cancelled"),
 }
-DOES: Final[Mapping[Does, Sign]] = {
-    Does.WORKS: Sign("ok", "off", "healthy"),
-    Does.BLOCKED: Sign("wait", "warn", "rate limited"),
-    Does.PAUSED: Sign("pause", "warn", "paused"),
-    Does.DISABLED: Sign("off", "warn", "disabled"),
-    Does.BREAKER: Sign("breaker", "warn", "circuit open"),
-    Does.FAILS: Sign("dead", "bad", "failing"),
+DOES: Final[Mapping[HealthLevel, Badge]] = {
+    HealthLevel.WORKS: Badge("ok", "off", "healthy"),
+    HealthLevel.BLOCKED: Badge("wait", "warn", "rate limited"),
+    HealthLevel.PAUSED: Badge("pause", "warn", "paused"),
+    HealthLevel.DISABLED: Badge("off", "warn", "disabled"),
+    HealthLevel.BREAKER: Badge("breaker", "warn", "circuit open"),
+    HealthLevel.FAILS: Badge("dead", "bad", "failing"),
 }
-REFUSES: Final = Sign("dead", "bad", "rejecting all")
+REFUSES: Final = Badge("dead", "bad", "rejecting all")
 REFUSALS: Final = frozenset({Category.CREDENTIAL_REFUSED, Category.HTTP_4XX, Category.HTTP_3XX, Category.REJECTED})
-REDRIVES: Final[Mapping[State, Sign]] = {
-    State.PLANNED: Sign("plan", "", "planned"),
-    State.REJECTED: Sign("off", "off", "rejected"),
-    State.RELEASING: Sign("go", "run", "running"),
-    State.HALTED: Sign("halt", "bad", "halted"),
-    State.DONE: Sign("ok", "off", "done"),
-    State.ENDED: Sign("off", "off", "ended"),
-    State.EXPIRED: Sign("off", "off", "expired"),
+REDRIVES: Final[Mapping[ReplayState, Badge]] = {
+    ReplayState.PLANNED: Badge("plan", "", "planned"),
+    ReplayState.REJECTED: Badge("off", "off", "rejected"),
+    ReplayState.RELEASING: Badge("go", "run", "running"),
+    ReplayState.HALTED: Badge("halt", "bad", "halted"),
+    ReplayState.DONE: Badge("ok", "off", "done"),
+    ReplayState.ENDED: Badge("off", "off", "ended"),
+    ReplayState.EXPIRED: Badge("off", "off", "expired"),
 }
-AWAITS: Final = Sign("todo", "warn", "awaiting approval")
+AWAITS: Final = Badge("todo", "warn", "awaiting approval")
 LEFT_OUT: Final[Mapping[str, tuple[str, str]]] = {
-    LeftOut.DESTINATION_REMOVED: ("Destination was removed", "Backfill another destination if needed"),
-    LeftOut.NOT_DELIVERED: ("Not delivered", "Retry or replay the delivery instead"),
-    LeftOut.UNSUBSCRIBED: ("Destination does not subscribe to the event type", "Change its subscriptions if needed"),
-    LeftOut.ALREADY_SENT: ("Destination already has a delivery of the event", "No action needed"),
-    LeftOut.ALREADY_RECEIVED: ("Sent to the same URL through another destination", "Include them if they were lost"),
-    LeftOut.PAYLOAD_DELETED: ("Payload deleted by ledger retention", "Publish it again with a new event ID"),
-    LeftOut.APPLIED: ("Already took effect", "No action needed"),
-    LeftOut.IN_DOUBT: ("May have taken effect, so held for review", "Check with the receiver, then include them"),
-    LeftOut.ELSEWHERE: ("Already in another replay", "Start or reject that replay"),
-    LeftOut.DESTINATION_DISABLED: ("Destination is disabled", "Enable the destination"),
-    LeftOut.PAUSED: ("Blocked by a pause", "Resume once the problem is fixed"),
-    LeftOut.GENERATIONS_SPENT: ("Already replayed 3 times without success", "Ask an admin to allow another replay"),
-    LeftOut.NO_WORKER: ("No running worker supports the handler or payload version", "Start a worker that does"),
-    LeftOut.UNDER_WAY: ("Still waiting or running", "No action needed"),
-    LeftOut.DELIVERED: ("Already delivered", "No action needed"),
-    LeftOut.CLOSED: ("Cancelled or discarded", "Publish or enqueue them again if still needed"),
-    LeftOut.POSSIBLE_COPY: ("May have been imported twice", "To replay them, filter by the error possible_copy"),
-    LeftOut.TASK_EXPIRED: ("Expired task, which Celery would discard", "Send the task again if still needed"),
-    LeftOut.UNKNOWN_ORIGIN: ("Failed in an unknown or unconfigured queue", "Update [queues], then import again"),
+    ExclusionReason.DESTINATION_REMOVED: ("Destination was removed", "Backfill another destination if needed"),
+    ExclusionReason.NOT_DELIVERED: ("Not delivered", "Retry or replay the delivery instead"),
+    ExclusionReason.UNSUBSCRIBED: (
+        "Destination does not subscribe to the event type",
+        "Change its subscriptions if needed",
+    ),
+    ExclusionReason.ALREADY_SENT: ("Destination already has a delivery of the event", "No action needed"),
+    ExclusionReason.ALREADY_RECEIVED: (
+        "Sent to the same URL through another destination",
+        "Include them if they were lost",
+    ),
+    ExclusionReason.PAYLOAD_DELETED: ("Payload deleted by ledger retention", "Publish it again with a new event ID"),
+    ExclusionReason.APPLIED: ("Already took effect", "No action needed"),
+    ExclusionReason.IN_DOUBT: (
+        "May have taken effect, so held for review",
+        "Check with the receiver, then include them",
+    ),
+    ExclusionReason.ELSEWHERE: ("Already in another replay", "Start or reject that replay"),
+    ExclusionReason.DESTINATION_DISABLED: ("Destination is disabled", "Enable the destination"),
+    ExclusionReason.PAUSED: ("Blocked by a pause", "Resume once the problem is fixed"),
+    ExclusionReason.GENERATIONS_SPENT: (
+        "Already replayed 3 times without success",
+        "Ask an admin to allow another replay",
+    ),
+    ExclusionReason.NO_WORKER: (
+        "No running worker supports the handler or payload version",
+        "Start a worker that does",
+    ),
+    ExclusionReason.UNDER_WAY: ("Still waiting or running", "No action needed"),
+    ExclusionReason.DELIVERED: ("Already delivered", "No action needed"),
+    ExclusionReason.CLOSED: ("Cancelled or discarded", "Publish or enqueue them again if still needed"),
+    ExclusionReason.POSSIBLE_COPY: (
+        "May have been imported twice",
+        "To replay them, filter by the error possible_copy",
+    ),
+    ExclusionReason.TASK_EXPIRED: ("Expired task, which Celery would discard", "Send the task again if still needed"),
+    ExclusionReason.UNKNOWN_ORIGIN: (
+        "Failed in an unknown or unconfigured queue",
+        "Update [queues], then import again",
+    ),
 }
 SKIPPED: Final[Mapping[str, str]] = {
     "took_effect": "already took effect",

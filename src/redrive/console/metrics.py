@@ -8,25 +8,25 @@ from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 
-from redrive.auth.denials import Refusals
+from redrive.auth.denials import DenialRecorder
 from redrive.console.access import Access
 from redrive.domain.actor import Actor, Role, permit
 from redrive.errors import Forbidden, RedriveError, Unauthenticated
-from redrive.insight.exporter import Scrapes
+from redrive.insight.exporter import ScrapeQueue
 from redrive.insight.metrics import CONTENT_TYPE
 
 if TYPE_CHECKING:
     from redrive.app import Redrive
 
 
-class Scraping:
+class MetricsEndpoint:
     """Serves metrics to clients with a bearer token or a console session."""
 
-    def __init__(self, app: Redrive, access: Access, refusals: Refusals) -> None:
+    def __init__(self, app: Redrive, access: Access, refusals: DenialRecorder) -> None:
         self._app = app
         self._access = access
         self._refusals = refusals
-        self._scrapes = Scrapes(app.metrics)
+        self._scrapes = ScrapeQueue(app.metrics)
 
     async def answer(self, request: Request) -> Response:
         """Return the metrics or a plain-text error."""
@@ -40,7 +40,7 @@ class Scraping:
     async def _actor(self, request: Request) -> Actor:
         scheme, _, secret = request.headers.get("authorization", "").partition(" ")
         if scheme.lower() == "bearer":
-            return await run_in_threadpool(self._app.tokens.actor, secret.strip())
+            return await run_in_threadpool(self._app.tokens.authenticate, secret.strip())
         actor = await self._access.actor(request)
         if actor is None:
             raise Unauthenticated(

@@ -18,14 +18,14 @@ from redrive.console import formatting as words
 from redrive.domain.actor import Actor, Role, event_types_of, tenants_of
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import RedriveError
-from redrive.insight.bounded_queries import Glance
+from redrive.insight.bounded_queries import BoundedQueries
 from redrive.ledger.records import Count, PauseView
 from redrive.ledger.tables.redrives import RedriveView
 
 if TYPE_CHECKING:
     from redrive.app import Redrive
-    from redrive.auth.denials import Refusals
-    from redrive.console.background_queries import Late
+    from redrive.auth.denials import DenialRecorder
+    from redrive.console.background_queries import BackgroundQueries
 
 _ALL_MEANS_UNSET: Final = frozenset(
     {"state", "category", "cause", "status", "generation", "doubt", "response_lost", "settled", "redrive"}
@@ -69,7 +69,7 @@ def templates() -> Environment:
     return made
 
 
-class Asked:
+class RequestContext:
     """The context of a console request whose user may not be signed in.
 
     ``form`` is the posted data, and ``stands`` is the path of the page that contains the form.
@@ -156,11 +156,18 @@ class Asked:
         return HTMLResponse(text, self.error.http_status if self.error is not None else status)
 
 
-class Visit(Asked):
+class UserContext(RequestContext):
     """An authenticated request."""
 
     def __init__(
-        self, asked: Asked, actor: Actor, refusals: Refusals, late: Late, *, guest: bool, origin: str | None
+        self,
+        asked: RequestContext,
+        actor: Actor,
+        refusals: DenialRecorder,
+        late: BackgroundQueries,
+        *,
+        guest: bool,
+        origin: str | None,
     ) -> None:
         super().__init__(asked.app, asked.request, asked.form, asked.stands)
         self.actor = actor
@@ -228,14 +235,14 @@ class Visit(Asked):
         """
         if destination not in self.destinations or self.event_types is not None:
             return 0
-        return Glance(self.app.ledger, self.actor).repeats(destination, since)
+        return BoundedQueries(self.app.ledger, self.actor).repeats(destination, since)
 
     def repeats_at(self, destination: str) -> int:
         """Count a destination's reports of duplicate requests, to judge whether its backlog is safe to resend.
 
         Calls :meth:`repeats` with the time of the oldest waiting delivery that may already have taken effect.
         """
-        return self.repeats(destination, Glance(self.app.ledger, self.actor).doubted_since(destination))
+        return self.repeats(destination, BoundedQueries(self.app.ledger, self.actor).oldest_ambiguous_at(destination))
 
     def doubted(self, kind: str, name: str) -> Count | None:
         """Count the waiting deliveries of a destination, tenant or other scope that may already have taken effect.
@@ -282,7 +289,7 @@ class Visit(Asked):
         reloads the whole page instead of updating its live regions.
         """
         pauses = [pause for pause in self.pauses if str(pause.number) not in told]
-        going_out = self.app.releases.going_out(actor=self.actor)
+        going_out = self.app.releases.list_running(actor=self.actor)
         signs = [*(f"{pause.kind} {pause.name} {pause.paused_at}" for pause in pauses), *(one.id for one in going_out)]
         return self.render(
             template,
@@ -318,4 +325,4 @@ class Visit(Asked):
     @cached_property
     def pauses(self) -> list[PauseView]:
         """The active pauses visible to the user."""
-        return list(self.app.operations.pausing.board(actor=self.actor).pauses)
+        return list(self.app.operations.pausing.active_pauses(actor=self.actor).pauses)

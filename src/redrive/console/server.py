@@ -19,7 +19,7 @@ _STOP_S: Final = 3
 _BACKLOG: Final = 1024
 
 
-class Server:
+class AsgiServer:
     """Serves an ASGI application from construction until :meth:`close`.
 
     If ``port`` is in use, raises :class:`ConfigError` when ``only`` is true and picks a free port otherwise.

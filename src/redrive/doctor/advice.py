@@ -6,13 +6,13 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
-from redrive.doctor.diagnosis import Suspect
-from redrive.doctor.history import Delivery
-from redrive.doctor.rules import Finding, Rule, limit_of
+from redrive.doctor.diagnosis import ProblemGroup
+from redrive.doctor.history import LoggedDelivery
+from redrive.doctor.rules import DoctorFinding, Rule, limit_of
 from redrive.ledger.queries.criteria import PARAMETERS
 
 
-class Target(NamedTuple):
+class AdviceTarget(NamedTuple):
     """A handler or destination, formatted as command-line arguments."""
 
     gate: str
@@ -21,20 +21,20 @@ class Target(NamedTuple):
     """Arguments for ``redrive destination``, such as ``accounting --tenant acme``; '' if unregistered."""
 
 
-def _pause(to: Target, delivery: Delivery) -> str:
+def _pause(to: AdviceTarget, delivery: LoggedDelivery) -> str:
     return f"redrive pause {to.gate} --reason ..."
 
 
-def _probe(to: Target, delivery: Delivery) -> str:
+def _probe(to: AdviceTarget, delivery: LoggedDelivery) -> str:
     return f"redrive destination test {to.registered}" if to.registered else _pause(to, delivery)
 
 
-def _more_attempts(to: Target, delivery: Delivery) -> str:
+def _more_attempts(to: AdviceTarget, delivery: LoggedDelivery) -> str:
     most = f"--max-attempts {2 * limit_of(delivery)}"
     return f"redrive destination change {to.registered} {most} --reason ..." if to.registered else ""
 
 
-def _longer_age(to: Target, delivery: Delivery) -> str:
+def _longer_age(to: AdviceTarget, delivery: LoggedDelivery) -> str:
     entries = [entry for budget in delivery.budgets for entry in budget.entries]
     ages = [(entry.expires_at - entries[0].at) // 1_000_000 for entry in entries if entry.expires_at is not None]
     if not to.registered or not ages:
@@ -42,11 +42,11 @@ def _longer_age(to: Target, delivery: Delivery) -> str:
     return f"redrive destination change {to.registered} --max-age {max(2 * max(ages), 1)}s --reason ..."
 
 
-def _history(to: Target, delivery: Delivery) -> str:
+def _history(to: AdviceTarget, delivery: LoggedDelivery) -> str:
     return f"redrive timeline {delivery.budgets[-1].job}"
 
 
-_COMMANDS: Final[Mapping[Rule, Callable[[Target, Delivery], str]]] = {
+_COMMANDS: Final[Mapping[Rule, Callable[[AdviceTarget, LoggedDelivery], str]]] = {
     Rule.ATTEMPTS_RISE: _pause,
     Rule.REPLAY_OF_REPLAY: _history,
     Rule.AGE_TOO_SHORT: _longer_age,
@@ -55,10 +55,10 @@ _COMMANDS: Final[Mapping[Rule, Callable[[Target, Delivery], str]]] = {
 }
 
 
-def advised(suspect: Suspect, to: Target) -> Suspect:
+def advised(suspect: ProblemGroup, to: AdviceTarget) -> ProblemGroup:
     """Return a copy of ``suspect`` in which each finding has a suggested CLI command, if its rule defines one."""
 
-    def told(finding: Finding) -> Finding:
+    def told(finding: DoctorFinding) -> DoctorFinding:
         command = _COMMANDS.get(finding.rule)
         return finding if command is None else replace(finding, command=command(to, suspect.delivery))
 

@@ -9,17 +9,19 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from redrive.doctor.entry import Step
+from redrive.doctor.entry import LogStep
 from redrive.domain.units import DAY, SECOND
 from redrive.domain.values import utc_us
 from redrive.errors import InvalidInput
 
 _WORDS: Final = {
-    Step.ENQUEUED: "enqueued queued added waiting sent created scheduled published pending delayed accepted",
-    Step.STARTED: "started start active received running processing attempt attempted leased",
-    Step.FAILED: "failed fail failure error errored retry retried retrying retryable dead timeout rejected expired "
+    LogStep.ENQUEUED: "enqueued queued added waiting sent created scheduled published pending delayed accepted",
+    LogStep.STARTED: "started start active received running processing attempt attempted leased",
+    LogStep.FAILED: "failed fail failure error errored retry retried retrying retryable dead timeout rejected expired "
     "unknown nacked exhausted permanent",
-    Step.DELIVERED: "delivered done succeeded success successful completed complete finished ok acked processed noop",
+    LogStep.DELIVERED: (
+        "delivered done succeeded success successful completed complete finished ok acked processed noop"
+    ),
 }
 _STEPS: Final = {word: step for step, words in _WORDS.items() for word in words.split()}
 _NUMBER: Final = re.compile(r"[+-]?\d+(?:[.,]\d+)?")
@@ -48,13 +50,13 @@ def parsed(value: Any) -> Any:
     return value
 
 
-def step(value: object, place: str) -> Step:
+def step(value: object, place: str) -> LogStep:
     """Parse a status word or HTTP status into a job's lifecycle step. Raises :class:`InvalidInput` if it is unknown."""
     word = re.sub(r"[\W_]+", "", str(value)).lower()
     if re.fullmatch(r"[1-5]\d\d", word):
-        return Step.DELIVERED if word[0] == "2" else Step.FAILED
+        return LogStep.DELIVERED if word[0] == "2" else LogStep.FAILED
     if word not in _STEPS:
-        known = ", ".join(one.value for one in Step)
+        known = ", ".join(one.value for one in LogStep)
         raise InvalidInput(
             f"{place}: {str(value)[:40]!r} is not a recognised status", param="what", hint=f"use one of: {known}"
         )

@@ -7,19 +7,19 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from redrive.doctor.entry import MAX_ENTRIES, Entry
-from redrive.doctor.history import Delivery, deliveries
-from redrive.doctor.rules import Finding, Rule, findings_of, findings_of_destinations, shows_successes
+from redrive.doctor.entry import MAX_ENTRIES, LogEntry
+from redrive.doctor.history import LoggedDelivery, deliveries
+from redrive.doctor.rules import DoctorFinding, Rule, findings_of, findings_of_destinations, shows_successes
 from redrive.errors import InvalidInput
 from redrive.ledger.times import iso
 
 
 @dataclass(frozen=True, slots=True)
-class Suspect:
+class ProblemGroup:
     """The problems that the doctor found in a group of similar deliveries, with one delivery as the example."""
 
-    findings: tuple[Finding, ...]
-    delivery: Delivery
+    findings: tuple[DoctorFinding, ...]
+    delivery: LoggedDelivery
     alike: int
     """Number of deliveries with the same findings at the same destination, including this one."""
     attempts: int
@@ -37,7 +37,7 @@ class Diagnosis:
     last_at: int
     deliveries: int
     attempts: int
-    suspects: tuple[Suspect, ...]
+    suspects: tuple[ProblemGroup, ...]
     """Sorted by number of attempts, highest first."""
     notes: tuple[str, ...]
     """The checks that could not run, each with the reason."""
@@ -80,12 +80,14 @@ class Diagnosis:
         }
 
 
-def examine(entries: Sequence[Entry]) -> Diagnosis:
+def examine(entries: Sequence[LogEntry]) -> Diagnosis:
     """Diagnose log entries given in any order. Raises :class:`InvalidInput` if there are none or too many."""
     if not 0 < len(entries) <= MAX_ENTRIES:
         raise InvalidInput(f"the log has {len(entries):,} entries; expected 1 to {MAX_ENTRIES:,}", param="from")
     found, kinds = deliveries(entries)
-    groups: dict[tuple[str, tuple[Rule, ...]], list[tuple[Delivery, tuple[Finding, ...]]]] = defaultdict(list)
+    groups: dict[tuple[str, tuple[Rule, ...]], list[tuple[LoggedDelivery, tuple[DoctorFinding, ...]]]] = defaultdict(
+        list
+    )
     for delivery in found:
         if findings := findings_of(delivery):
             groups[delivery.destination, tuple(one.rule for one in findings)].append((delivery, findings))
@@ -93,11 +95,11 @@ def examine(entries: Sequence[Entry]) -> Diagnosis:
     for group in groups.values():
         worst, findings = max(group, key=lambda one: one[0].attempts)
         attempts = sum(delivery.attempts for delivery, _ in group)
-        suspects.append(Suspect(findings, worst, len(group), attempts, of_destination=False))
+        suspects.append(ProblemGroup(findings, worst, len(group), attempts, of_destination=False))
     for showing, finding in findings_of_destinations(found):
         worst = max(showing, key=lambda delivery: delivery.attempts)
         attempts = sum(delivery.attempts for delivery in showing)
-        suspects.append(Suspect((finding,), worst, len(showing), attempts, of_destination=True))
+        suspects.append(ProblemGroup((finding,), worst, len(showing), attempts, of_destination=True))
     return Diagnosis(
         entries=len(entries),
         first_at=min(entry.at for entry in entries),
@@ -109,7 +111,7 @@ def examine(entries: Sequence[Entry]) -> Diagnosis:
     )
 
 
-def _notes(entries: Sequence[Entry], found: Sequence[Delivery], kinds: bool) -> list[str]:
+def _notes(entries: Sequence[LogEntry], found: Sequence[LoggedDelivery], kinds: bool) -> list[str]:
     notes = []
     if kinds:
         notes.append("the event column holds event types such as order.paid, not event IDs, so it was ignored")

@@ -11,12 +11,12 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from redrive.doctor.rules import APART_US, MANY, TWINS_US, Finding, Rule, some
+from redrive.doctor.rules import APART_US, MANY, TWINS_US, DoctorFinding, Rule, some
 
 _PAIRS: Final = 3
 
 
-class Accepted(NamedTuple):
+class AcceptedDelivery(NamedTuple):
     """One delivery as it was accepted."""
 
     seq: int
@@ -27,19 +27,19 @@ class Accepted(NamedTuple):
     """Payload hash, or '' for an empty payload."""
 
 
-class Doubled(NamedTuple):
+class DuplicateEnqueue(NamedTuple):
     """A destination whose work is enqueued twice."""
 
     to: str
     deliveries: int
-    finding: Finding
+    finding: DoctorFinding
 
 
 def doubled(
-    accepted: Iterable[Accepted], repeats: Mapping[int, tuple[int, str]], schedules: Collection[str]
-) -> Iterator[Doubled]:
+    accepted: Iterable[AcceptedDelivery], repeats: Mapping[int, tuple[int, str]], schedules: Collection[str]
+) -> Iterator[DuplicateEnqueue]:
     """Find work enqueued twice. ``repeats`` maps a delivery to the time and producer of its first duplicate."""
-    by_destination: dict[str, list[Accepted]] = defaultdict(list)
+    by_destination: dict[str, list[AcceptedDelivery]] = defaultdict(list)
     for one in accepted:
         by_destination[one.to].append(one)
     for to, own in by_destination.items():
@@ -47,19 +47,19 @@ def doubled(
         if len(again) >= MANY and _much(len(again), own):
             names = [name for name, _ in Counter(map(_program, again)).most_common()]
             evidence = f"{len(again):,} of {len(own):,} were enqueued twice at once, the second time by {some(names)}"
-            yield Doubled(to, len(again), Finding(Rule.TWO_PRODUCERS, evidence))
+            yield DuplicateEnqueue(to, len(again), DoctorFinding(Rule.TWO_PRODUCERS, evidence))
         pairs = sorted(_pairs(own))
         if len(pairs) >= _PAIRS and _much(2 * len(pairs), own):
-            yield Doubled(to, 2 * len(pairs), _twins(pairs, schedules))
+            yield DuplicateEnqueue(to, 2 * len(pairs), _twins(pairs, schedules))
 
 
-def _much(count: int, own: Sequence[Accepted]) -> bool:
+def _much(count: int, own: Sequence[AcceptedDelivery]) -> bool:
     return 10 * count >= 8 * len(own)
 
 
-def _pairs(own: Iterable[Accepted]) -> Iterator[tuple[Accepted, Accepted]]:
+def _pairs(own: Iterable[AcceptedDelivery]) -> Iterator[tuple[AcceptedDelivery, AcceptedDelivery]]:
     """Yield pairs of deliveries with equal payloads, accepted seconds apart with no third one nearby."""
-    by_payload: dict[str, list[Accepted]] = defaultdict(list)
+    by_payload: dict[str, list[AcceptedDelivery]] = defaultdict(list)
     for one in own:
         if one.payload:
             by_payload[one.payload].append(one)
@@ -72,14 +72,14 @@ def _pairs(own: Iterable[Accepted]) -> Iterator[tuple[Accepted, Accepted]]:
                 yield one, two
 
 
-def _twins(pairs: Sequence[tuple[Accepted, Accepted]], schedules: Collection[str]) -> Finding:
+def _twins(pairs: Sequence[tuple[AcceptedDelivery, AcceptedDelivery]], schedules: Collection[str]) -> DoctorFinding:
     keys = [one.key for one in pairs[-1]]
     names = sorted({name for name in schedules for key in keys if key.startswith(f"{name}:")})
     if len(names) > 1:
         evidence = f"{len(pairs):,} of its runs were started twice at once, by schedules {' and '.join(names)}"
-        return Finding(Rule.TWO_PRODUCERS, evidence, f"redrive schedule pause {names[-1]} --reason ...")
+        return DoctorFinding(Rule.TWO_PRODUCERS, evidence, f"redrive schedule pause {names[-1]} --reason ...")
     evidence = f"{len(pairs):,} times the same payload was enqueued twice at once, under two keys: {some(keys)}"
-    return Finding(Rule.TWO_PRODUCERS, evidence)
+    return DoctorFinding(Rule.TWO_PRODUCERS, evidence)
 
 
 def _program(producer: str) -> str:

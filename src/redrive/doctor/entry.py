@@ -22,7 +22,7 @@ def check_count(entries: int) -> None:
         )
 
 
-class Step(enum.StrEnum):
+class LogStep(enum.StrEnum):
     """The stage of a job that a log entry records."""
 
     ENQUEUED = "enqueued"
@@ -33,13 +33,13 @@ class Step(enum.StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class LogEntry:
     """One step in a job's history. Times are Unix microseconds; '' and None mean unknown."""
 
     at: int
     job: str
     """The job ID, under which the queue counts attempts."""
-    step: Step
+    step: LogStep
     attempt: int | None = None
     """The queue's attempt number, starting at 1."""
     event: str = ""

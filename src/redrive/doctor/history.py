@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from redrive.doctor.entry import Entry, Step
+from redrive.doctor.entry import LogEntry, LogStep
 from redrive.doctor.keys import is_specific, stem
 from redrive.domain.units import SECOND
 
@@ -28,7 +28,7 @@ _KINDS: Final = 5
 """If events average this many successful jobs, the event column holds event types rather than IDs."""
 
 
-class Opened(enum.StrEnum):
+class SeriesReason(enum.StrEnum):
     """The reason why a delivery started a new series of attempts, such as a replay or a new job ID."""
 
     FIRST = "first"
@@ -38,12 +38,12 @@ class Opened(enum.StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Budget:
+class AttemptSeries:
     """One job's series of attempts under a single retry budget, numbered from 1."""
 
     job: str
-    opened: Opened
-    entries: tuple[Entry, ...]
+    opened: SeriesReason
+    entries: tuple[LogEntry, ...]
     attempts: int
     highest: int
     """The highest number that the queue gave an attempt, or 0."""
@@ -69,12 +69,12 @@ class Budget:
 
 
 @dataclass(frozen=True, slots=True)
-class Delivery:
+class LoggedDelivery:
     """One event at one destination, which should take effect once."""
 
     event: str
     destination: str
-    budgets: tuple[Budget, ...]
+    budgets: tuple[AttemptSeries, ...]
     """In chronological order."""
     inferred: bool = False
     """Whether the jobs were grouped by heuristics rather than by event ID and destination."""
@@ -91,12 +91,12 @@ class Delivery:
 
 
 @dataclass(slots=True)
-class _Job:
+class _LoggedJob:
     id: str
     event: str
     destination: str
     payload: str
-    budgets: list[Budget]
+    budgets: list[AttemptSeries]
     key: tuple[str, ...] = ()
 
     @property
@@ -115,31 +115,31 @@ class _Job:
         return any(budget.failed_at is not None and budget.failed_at <= at for budget in self.budgets)
 
 
-def deliveries(entries: Iterable[Entry]) -> tuple[list[Delivery], bool]:
+def deliveries(entries: Iterable[LogEntry]) -> tuple[list[LoggedDelivery], bool]:
     """Return the deliveries in a log, and whether the event column was ignored because it holds event types."""
     jobs = sorted(_jobs(entries), key=lambda job: job.at)
     kinds = _names_kinds(jobs)
     known = {(job.id, job.destination): job for job in jobs}
-    groups: dict[tuple[str, ...], list[_Job]] = defaultdict(list)
+    groups: dict[tuple[str, ...], list[_LoggedJob]] = defaultdict(list)
     for job in jobs:
         if kinds:
             job.event = ""
         before = known.get((job.budgets[0].first("replay_of"), job.destination))
         job.key = before.key if before is not None and _repeats(job, before) else _key(job)
         groups[job.key].append(job)
-    single: list[list[_Job]] = []
+    single: list[list[_LoggedJob]] = []
     for (kind, *_), group in groups.items():
         one = kind != "payload" or len(group) == 1 or _succeed_each_other(_unrecovered(group), overlapping=True)
         single += [group] if one else [[job] for job in group]
     return [_delivery(group) for group in _merged(single)], kinds
 
 
-def _merged(groups: Iterable[list[_Job]]) -> Iterator[list[_Job]]:
+def _merged(groups: Iterable[list[_LoggedJob]]) -> Iterator[list[_LoggedJob]]:
     """Merge groups of jobs that appear to be the same work, enqueued again under a new ID after each failure.
 
     Candidates have the same destination and payload. Timestamps and random parts of their IDs are ignored.
     """
-    families: dict[tuple[str, ...], list[list[_Job]]] = defaultdict(list)
+    families: dict[tuple[str, ...], list[list[_LoggedJob]]] = defaultdict(list)
     for group in groups:
         job = group[0]
         text, parts = stem(job.event or job.id, job.at)
@@ -157,7 +157,7 @@ def _merged(groups: Iterable[list[_Job]]) -> Iterator[list[_Job]]:
             yield from family
 
 
-def _key(job: _Job) -> tuple[str, ...]:
+def _key(job: _LoggedJob) -> tuple[str, ...]:
     """Return the key that groups jobs into a delivery. Only event and destination together are conclusive."""
     if job.event and job.destination:
         return "event", job.event, job.destination
@@ -166,18 +166,18 @@ def _key(job: _Job) -> tuple[str, ...]:
     return "job", job.id, job.destination
 
 
-def _names_kinds(jobs: Sequence[_Job]) -> bool:
+def _names_kinds(jobs: Sequence[_LoggedJob]) -> bool:
     """Return whether the event column holds types (``order.paid``) rather than IDs (``order-42``)."""
     succeeded = [(job.event, job.destination) for job in jobs if job.event and job.delivered]
     return len(succeeded) >= 4 * _KINDS and len(succeeded) >= _KINDS * len(set(succeeded))
 
 
-def _repeats(job: _Job, parent: _Job) -> bool:
+def _repeats(job: _LoggedJob, parent: _LoggedJob) -> bool:
     """Return whether a job retries its parent. A task may also start other tasks, or itself after succeeding."""
     return job is not parent and job.payload == parent.payload and not parent.delivered
 
 
-def _unrecovered(jobs: Sequence[_Job]) -> Sequence[_Job]:
+def _unrecovered(jobs: Sequence[_LoggedJob]) -> Sequence[_LoggedJob]:
     """Drop a recurring task's runs up to its last success, because those failures were an outage and not a loop.
 
     A task recurs if it runs again after succeeding or at a fixed interval, unless its failed runs enqueue it.
@@ -192,12 +192,12 @@ def _unrecovered(jobs: Sequence[_Job]) -> Sequence[_Job]:
     return jobs[successes[-1] + 1 :] if recurs else jobs
 
 
-def _enqueued_by_failure(job: _Job, parent: _Job) -> bool:
+def _enqueued_by_failure(job: _LoggedJob, parent: _LoggedJob) -> bool:
     """Return whether ``parent`` enqueued ``job`` and failed. The new job often arrives before the failure is logged."""
     return job.budgets[0].first("replay_of") == parent.id and not parent.delivered and parent.failed_by(parent.ended_at)
 
 
-def _succeed_each_other(jobs: Sequence[_Job], overlapping: bool) -> bool:
+def _succeed_each_other(jobs: Sequence[_LoggedJob], overlapping: bool) -> bool:
     """Return whether the jobs form a chain of retries: at least half follow a job that failed and never succeeded."""
     by_id = {job.id: job for job in jobs}
     successions = sum(
@@ -208,24 +208,24 @@ def _succeed_each_other(jobs: Sequence[_Job], overlapping: bool) -> bool:
     return successions >= SUCCESSIONS and 2 * successions >= len(jobs) - 1
 
 
-def _delivery(jobs: Sequence[_Job]) -> Delivery:
+def _delivery(jobs: Sequence[_LoggedJob]) -> LoggedDelivery:
     budgets = sorted((budget for job in jobs for budget in job.budgets), key=lambda budget: budget.at)
     known = {job.id for job in jobs}
     told = [budgets[0]]
     for budget in budgets[1:]:
         opened = budget.opened
-        if opened is Opened.FIRST:
+        if opened is SeriesReason.FIRST:
             replayed = budget.first("replay_of") in known
-            opened = Opened.REPLAYED if replayed else Opened.NEW_ID
+            opened = SeriesReason.REPLAYED if replayed else SeriesReason.NEW_ID
         told.append(replace(budget, opened=opened))
     event = next((job.event for job in jobs if job.event), "")
     destination = next((job.destination for job in jobs if job.destination), "")
     certain = {job.key for job in jobs} == {("event", event, destination)}
-    return Delivery(event, destination, tuple(told), inferred=not certain)
+    return LoggedDelivery(event, destination, tuple(told), inferred=not certain)
 
 
-def _jobs(entries: Iterable[Entry]) -> Iterator[_Job]:
-    by_id: dict[str, list[Entry]] = defaultdict(list)
+def _jobs(entries: Iterable[LogEntry]) -> Iterator[_LoggedJob]:
+    by_id: dict[str, list[LogEntry]] = defaultdict(list)
     for entry in sorted(entries, key=lambda entry: entry.at):
         by_id[entry.job].append(entry)
     for name, own in by_id.items():
@@ -235,30 +235,32 @@ def _jobs(entries: Iterable[Entry]) -> Iterator[_Job]:
             several = len(destinations) > 1
             its = [one for one in dict.fromkeys(own) if not several or one.destination == destination]
             runs = list(_runs(its))
-            budgets = [_budget(run, Opened.FIRST if number == 0 else why) for number, (run, why) in enumerate(runs)]
+            budgets = [
+                _budget(run, SeriesReason.FIRST if number == 0 else why) for number, (run, why) in enumerate(runs)
+            ]
 
-            def first(field: str, its: list[Entry] = its) -> str:
+            def first(field: str, its: list[LogEntry] = its) -> str:
                 return next((value for entry in its if (value := getattr(entry, field))), "")
 
-            yield _Job(name, first("event"), destination, first("payload"), budgets)
+            yield _LoggedJob(name, first("event"), destination, first("payload"), budgets)
 
 
-def _runs(entries: Sequence[Entry]) -> Iterator[tuple[list[Entry], Opened]]:
+def _runs(entries: Sequence[LogEntry]) -> Iterator[tuple[list[LogEntry], SeriesReason]]:
     """Split a job's entries wherever the attempt count restarts. Yield each part with the reason."""
-    run: list[Entry] = []
-    why = Opened.FIRST
-    seen: dict[tuple[Step, int], int] = {}
+    run: list[LogEntry] = []
+    why = SeriesReason.FIRST
+    seen: dict[tuple[LogStep, int], int] = {}
     highest = highest_at = 0
     for entry in entries:
         number = entry.attempt or 0
         cut = None
-        if run and entry.step is Step.ENQUEUED and entry.replay_of == entry.job:
+        if run and entry.step is LogStep.ENQUEUED and entry.replay_of == entry.job:
             # BullMQ requeues an ordinary retry the same way, but then logs no end for the attempt.
-            cut = Opened.REPLAYED if run[-1].step is not Step.STARTED else None
-        elif 0 < number < highest and entry.step is not Step.ENQUEUED:
+            cut = SeriesReason.REPLAYED if run[-1].step is not LogStep.STARTED else None
+        elif 0 < number < highest and entry.step is not LogStep.ENQUEUED:
             before = seen.get((entry.step, number), entry.at)
             if entry.at - before >= SECOND or entry.at - highest_at >= _LATE_US:
-                cut = Opened.COUNTED_ANEW
+                cut = SeriesReason.COUNTED_ANEW
         if cut is not None:
             yield run, why
             run, why, seen, highest = [], cut, {}, 0
@@ -270,14 +272,14 @@ def _runs(entries: Sequence[Entry]) -> Iterator[tuple[list[Entry], Opened]]:
     yield run, why
 
 
-def _budget(run: Sequence[Entry], opened: Opened) -> Budget:
-    starts = sum(entry.step is Step.STARTED for entry in run)
-    failures = [entry.at for entry in run if entry.step is Step.FAILED]
-    successes = [entry.at for entry in run if entry.step is Step.DELIVERED]
+def _budget(run: Sequence[LogEntry], opened: SeriesReason) -> AttemptSeries:
+    starts = sum(entry.step is LogStep.STARTED for entry in run)
+    failures = [entry.at for entry in run if entry.step is LogStep.FAILED]
+    successes = [entry.at for entry in run if entry.step is LogStep.DELIVERED]
     highest = max((entry.attempt or 0 for entry in run), default=0)
     if not failures and highest > 1:  # earlier attempts must have failed, even if they are not logged
         failures = [next(entry.at for entry in run if (entry.attempt or 0) > 1)]
-    return Budget(
+    return AttemptSeries(
         job=run[0].job,
         opened=opened,
         entries=tuple(run),

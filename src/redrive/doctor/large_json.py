@@ -39,7 +39,7 @@ def decode(text: str, at: int) -> tuple[Any, int]:
     raise TooLarge
 
 
-class Members:
+class JsonMembers:
     """Iterates over the members of an array or object that is too large to decode at once.
 
     An object's member is included if it is an object, or if ``holds_entries`` accepts its key. After the iteration,

@@ -7,23 +7,23 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from redrive.doctor.advice import Target, advised, chosen_again
-from redrive.doctor.diagnosis import Diagnosis, Suspect, examine
-from redrive.doctor.duplicates import Accepted, doubled
-from redrive.doctor.entry import Entry, Step
-from redrive.doctor.history import Delivery
-from redrive.doctor.loops import Link, loops
-from redrive.doctor.rules import Finding, Rule, clock
+from redrive.doctor.advice import AdviceTarget, advised, chosen_again
+from redrive.doctor.diagnosis import Diagnosis, ProblemGroup, examine
+from redrive.doctor.duplicates import AcceptedDelivery, doubled
+from redrive.doctor.entry import LogEntry, LogStep
+from redrive.doctor.history import LoggedDelivery
+from redrive.doctor.loops import JobLink, loops
+from redrive.doctor.rules import DoctorFinding, Rule, clock
 from redrive.domain.envelope import payload_hash
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import SWEEPS, has_registered_destinations
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import SUCCESS, Flag
 from redrive.domain.ports import LIVE_US
-from redrive.domain.release import State
+from redrive.domain.release import ReplayState
 from redrive.domain.units import DAY, HOUR
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits.gate_names import Names
+from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.statements import ledger_now, sql, steady
 from redrive.ledger.stats.load import ROUTES, WORKERS
 from redrive.ledger.tables import redrives
@@ -53,7 +53,7 @@ def examine_ledger(ledger: Ledger) -> Diagnosis:
         origins = tx.rows(sql("doctor_origins"), (rows[-1][0],))
         looping = _looping(rows, {seq: bytes(parent) for seq, parent, _ in origins if parent})
         reusable = {seq for seq, _, if_pending in origins if if_pending}  # their keys and payloads are meant to recur
-        targets: dict[str, Target] = {}
+        targets: dict[str, AdviceTarget] = {}
         diagnosis = examine(list(_entries(tx, rows, targets, reusable)))
         suspects = [advised(suspect, targets[suspect.delivery.destination]) for suspect in diagnosis.suspects]
         found = (*_unserved(tx, now), *_stuck(tx, now), *looping, *_doubled(tx, rows, reusable), *suspects)
@@ -62,14 +62,14 @@ def examine_ledger(ledger: Ledger) -> Diagnosis:
     return ledger.read_sync(query)
 
 
-def _target(names: Names, handler: str, destination: str) -> Target:
+def _target(names: ScopeFormatter, handler: str, destination: str) -> AdviceTarget:
     if not destination:
-        return Target(names.options(Gate(GateKind.HANDLER, handler)))
+        return AdviceTarget(names.options(Gate(GateKind.HANDLER, handler)))
     gate = names.options(Gate(GateKind.DESTINATION, destination))
-    return Target(gate, gate.removeprefix("--destination ") if has_registered_destinations(handler) else "")
+    return AdviceTarget(gate, gate.removeprefix("--destination ") if has_registered_destinations(handler) else "")
 
 
-def _label(names: Names, handler: str, tenant: str, destination: str) -> str:
+def _label(names: ScopeFormatter, handler: str, tenant: str, destination: str) -> str:
     to = names.destination(destination) if destination else handler
     return to if tenant == _DEFAULT else f"{to} for {tenant}"
 
@@ -78,9 +78,9 @@ def _payload(digest: bytes) -> str:
     return "" if bytes(digest) in _EMPTY else bytes(digest).hex()
 
 
-def _entries(tx: Tx, rows: Sequence[Row], targets: dict[str, Target], reusable: set[int]) -> Iterator[Entry]:
+def _entries(tx: Tx, rows: Sequence[Row], targets: dict[str, AdviceTarget], reusable: set[int]) -> Iterator[LogEntry]:
     """Yield log entries for the rows, and add each destination to ``targets`` under its label."""
-    names = Names(tx)
+    names = ScopeFormatter(tx)
     first = rows[-1][0]
     generations = {
         (seq, generation): (most, deadline, at)
@@ -98,7 +98,7 @@ def _entries(tx: Tx, rows: Sequence[Row], targets: dict[str, Target], reusable: 
         generations[seq, 0] = most, deadline, at
     for (seq, generation), (most, _, at) in generations.items():
         again = {"replay_of": about[seq]["job"]} if generation else {}
-        yield Entry(at, step=Step.ENQUEUED, max_attempts=most, **about[seq], **again)
+        yield LogEntry(at, step=LogStep.ENQUEUED, max_attempts=most, **about[seq], **again)
     aged = {tuple(row) for row in tx.rows(sql("doctor_aged"), (first, NEWEST))}
     for seq, generation, number, at, outcome, category, flags in tx.rows(sql("doctor_attempts"), (first, _ATTEMPTS)):
         if flags & Flag.TOLD_TO_WAIT or (seq, generation) not in generations:
@@ -108,27 +108,27 @@ def _entries(tx: Tx, rows: Sequence[Row], targets: dict[str, Target], reusable: 
         if (seq, generation) in aged:  # rows are newest first, so this is the final attempt
             aged.discard((seq, generation))
             late = {"retry_at": deadline, "expires_at": deadline}
-        step = Step.DELIVERED if outcome in SUCCESS else Step.FAILED
-        error = "" if step is Step.DELIVERED else category
-        yield Entry(at, step=step, attempt=number, max_attempts=most, error=error, **about[seq], **late)
+        step = LogStep.DELIVERED if outcome in SUCCESS else LogStep.FAILED
+        error = "" if step is LogStep.DELIVERED else category
+        yield LogEntry(at, step=step, attempt=number, max_attempts=most, error=error, **about[seq], **late)
 
 
-def _looping(rows: Sequence[Row], parents: dict[int, bytes]) -> Iterator[Suspect]:
+def _looping(rows: Sequence[Row], parents: dict[int, bytes]) -> Iterator[ProblemGroup]:
     """Find handlers that keep enqueuing their own jobs."""
     links = [
-        Link(bytes(job), parents.get(seq), handler, bytes(payload))
+        JobLink(bytes(job), parents.get(seq), handler, bytes(payload))
         for seq, job, handler, _, _, _, payload, *_ in rows
         if handler not in SWEEPS
     ]
     for handler, count, finding in loops(links):
-        yield Suspect((finding,), Delivery("", f"handler {handler}", ()), count, 0, of_destination=True)
+        yield ProblemGroup((finding,), LoggedDelivery("", f"handler {handler}", ()), count, 0, of_destination=True)
 
 
-def _doubled(tx: Tx, rows: Sequence[Row], reusable: set[int]) -> Iterator[Suspect]:
+def _doubled(tx: Tx, rows: Sequence[Row], reusable: set[int]) -> Iterator[ProblemGroup]:
     """Find work that two producers or two schedules both enqueue."""
-    names = Names(tx)
+    names = ScopeFormatter(tx)
     accepted = [
-        Accepted(seq, at, _label(names, handler, tenant, destination), key, _payload(payload))
+        AcceptedDelivery(seq, at, _label(names, handler, tenant, destination), key, _payload(payload))
         for seq, _, handler, tenant, destination, key, payload, _, _, at in rows
         if seq not in reusable
     ]
@@ -137,10 +137,10 @@ def _doubled(tx: Tx, rows: Sequence[Row], reusable: set[int]) -> Iterator[Suspec
         repeats[seq] = min((at, producer), repeats.get(seq, (at, producer)))
     schedules = [name for (name,) in tx.rows(sql("doctor_schedules"), (NEWEST,))]
     for to, count, finding in doubled(accepted, repeats, schedules):
-        yield Suspect((finding,), Delivery("", to, ()), count, 0, of_destination=True)
+        yield ProblemGroup((finding,), LoggedDelivery("", to, ()), count, 0, of_destination=True)
 
 
-def _unserved(tx: Tx, now: int) -> Iterator[Suspect]:
+def _unserved(tx: Tx, now: int) -> Iterator[ProblemGroup]:
     """Find work that no running worker can handle."""
     live = tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS))
     served = {(handler, version) for routes, _ in live for handler, version in json.loads(routes)}
@@ -150,24 +150,24 @@ def _unserved(tx: Tx, now: int) -> Iterator[Suspect]:
             continue
         waiting = tx.rows(sql("route_waiting"), (route, _WAITING))[0][0]
         none = "no worker is running" if not live else f"no running worker handles envelope version {version}"
-        finding = Finding(Rule.NO_WORKER, none, "redrive envelope list" if live else "redrive worker")
-        yield Suspect((finding,), Delivery("", f"handler {handler}", ()), waiting, 0, of_destination=True)
+        finding = DoctorFinding(Rule.NO_WORKER, none, "redrive envelope list" if live else "redrive worker")
+        yield ProblemGroup((finding,), LoggedDelivery("", f"handler {handler}", ()), waiting, 0, of_destination=True)
 
 
-def _stuck(tx: Tx, now: int) -> Iterator[Suspect]:
+def _stuck(tx: Tx, now: int) -> Iterator[ProblemGroup]:
     """Find stalled replay plans that still have dead letters to replay."""
     for view in redrives.listed(tx, limit=_PLANS):
         stuck = _why_stuck(view, now) if view.progress.to_go else None
         dead = tx.rows(sql("doctor_left"), (view.number,))[0][0] if stuck else 0
         if stuck is not None and dead:
-            finding = Finding(Rule.STUCK_PLAN, *stuck)
-            yield Suspect((finding,), Delivery("", f"plan {view.id}", ()), dead, 0, of_destination=True)
+            finding = DoctorFinding(Rule.STUCK_PLAN, *stuck)
+            yield ProblemGroup((finding,), LoggedDelivery("", f"plan {view.id}", ()), dead, 0, of_destination=True)
 
 
 def _why_stuck(view: RedriveView, now: int) -> tuple[str, str] | None:
     """Return the reason a plan is stuck and a command to run, or None if it is not stuck."""
-    approval_ended = view.state is State.HALTED and not view.may_resume(now)
-    if approval_ended or view.standing(now) is State.EXPIRED:
+    approval_ended = view.state is ReplayState.HALTED and not view.may_resume(now)
+    if approval_ended or view.standing(now) is ReplayState.EXPIRED:
         if now - view.expires_at >= DAY:
             return None
         what = "its approval expired" if approval_ended else "it expired"
@@ -176,10 +176,10 @@ def _why_stuck(view: RedriveView, now: int) -> tuple[str, str] | None:
         until = f"since {clock(view.created_at)}, expires at {clock(view.expires_at)}"
         return f"awaiting approval {until}", f"redrive plan approve {view.id} --reason ..."
     since = view.decided_at or view.started_at or now
-    if view.state is State.HALTED and now - since > HOUR:
+    if view.state is ReplayState.HALTED and now - since > HOUR:
         why = f"halted since {clock(since)}: {view.decided_why}"
         return why, f"redrive release resume {view.id} --reason ..."
-    if view.state is State.RELEASING and now - since > HOUR + view.selected * view.pace.interval_ns // 500:
+    if view.state is ReplayState.RELEASING and now - since > HOUR + view.selected * view.pace.interval_ns // 500:
         why = f"releasing since {clock(since)}, more than twice as long as expected at its rate"
         return why, f"redrive release watch {view.id}"
     return None

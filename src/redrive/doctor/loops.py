@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from redrive.doctor.rules import Finding, Rule
+from redrive.doctor.rules import DoctorFinding, Rule
 from redrive.domain.identity import to_text
 
 SAME_PAYLOAD: Final = 5
@@ -15,7 +15,7 @@ ANY_PAYLOAD: Final = 50
 """The same for changing payloads, which may hold a retry counter but may also be pages of a finite task."""
 
 
-class Link(NamedTuple):
+class JobLink(NamedTuple):
     """A job and the job that enqueued it."""
 
     job: bytes
@@ -24,7 +24,7 @@ class Link(NamedTuple):
     payload_hash: bytes
 
 
-def loops(links: Sequence[Link]) -> Iterator[tuple[str, int, Finding]]:
+def loops(links: Sequence[JobLink]) -> Iterator[tuple[str, int, DoctorFinding]]:
     """Yield each looping handler with the number of its jobs in its longest chain, and the finding."""
     longest: dict[str, tuple[int, int, bytes]] = {}
     for link, jobs, same in _repetitions(links):
@@ -34,13 +34,13 @@ def loops(links: Sequence[Link]) -> Iterator[tuple[str, int, Finding]]:
     for handler, (jobs, same, last) in sorted(longest.items()):
         payloads = f"{same:,} with the same payload" if same > 1 else "with changing payloads"
         evidence = f"re-enqueues itself: a chain of {jobs:,} jobs, {payloads}, each with a new retry budget"
-        yield handler, jobs, Finding(Rule.ENQUEUE_LOOP, evidence, f"redrive timeline {to_text('dlv', last)}")
+        yield handler, jobs, DoctorFinding(Rule.ENQUEUE_LOOP, evidence, f"redrive timeline {to_text('dlv', last)}")
 
 
-def _repetitions(links: Sequence[Link]) -> Iterator[tuple[Link, int, int]]:
+def _repetitions(links: Sequence[JobLink]) -> Iterator[tuple[JobLink, int, int]]:
     """Yield each job with the numbers of jobs in its chain that share its handler, and also its payload."""
     known = {link.job for link in links}
-    children: dict[bytes | None, list[Link]] = defaultdict(list)
+    children: dict[bytes | None, list[JobLink]] = defaultdict(list)
     for link in links:
         children[link.parent if link.parent in known else None].append(link)
     handlers, payloads = Counter[str](), Counter[tuple[str, bytes]]()

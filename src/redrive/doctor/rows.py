@@ -49,7 +49,7 @@ _VISIBLE: Final = re.compile(r"\S")
 
 
 @dataclass(slots=True)
-class Row:
+class LogRow:
     """A CSV row or JSON object, with names normalized by :func:`plain`."""
 
     place: str
@@ -71,10 +71,10 @@ class Row:
             return ""
         return value.strip() if isinstance(value, str) else json.dumps(value, sort_keys=True)
 
-    def inner(self, *names: str) -> Row:
+    def inner(self, *names: str) -> LogRow:
         """Return a cell's nested object as a row, parsing JSON text. The row is empty if there is no object."""
         value = parsed(self.get(*names))
-        return Row(self.place, named(value) if isinstance(value, dict) else {})
+        return LogRow(self.place, named(value) if isinstance(value, dict) else {})
 
 
 @functools.lru_cache(maxsize=4096)
@@ -88,7 +88,7 @@ def named(document: Mapping[Any, Any]) -> dict[str, Any]:
     return {plain(name): value for name, value in document.items()}
 
 
-def read(data: bytes | str, known: Collection[str], notes: list[str]) -> Iterator[Row]:
+def read(data: bytes | str, known: Collection[str], notes: list[str]) -> Iterator[LogRow]:
     """Read a file's rows. ``known`` holds the normalized column names that identify a CSV header.
 
     Skipped input is reported in ``notes``. Raises :class:`InvalidInput` if the file has no supported format.
@@ -98,7 +98,7 @@ def read(data: bytes | str, known: Collection[str], notes: list[str]) -> Iterato
     if not start:
         raise _refused("the file is empty", None)
     if (events := celery_text.events(text, notes)) is not None:
-        return (Row(place, named(event)) for place, event in events)
+        return (LogRow(place, named(event)) for place, event in events)
     if start[0] in "{[":
         return _json(text, notes)
     head = _head(text, known)
@@ -131,7 +131,7 @@ def decoded(data: bytes) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class _Head:
+class _CsvHeader:
     """A candidate CSV header."""
 
     known: int
@@ -141,7 +141,7 @@ class _Head:
     cells: list[str]
 
 
-def _head(text: str, known: Collection[str]) -> _Head:
+def _head(text: str, known: Collection[str]) -> _CsvHeader:
     top = text.split("\n", _HEAD)[:_HEAD]
 
     def known_of(cells: Sequence[str]) -> int:
@@ -149,7 +149,7 @@ def _head(text: str, known: Collection[str]) -> _Head:
 
     return max(
         (
-            _Head(known_of(cells), separator, line, cells)
+            _CsvHeader(known_of(cells), separator, line, cells)
             for separator in _SEPARATORS
             for line, cells in _cells(top, separator)
         ),
@@ -157,7 +157,7 @@ def _head(text: str, known: Collection[str]) -> _Head:
     )
 
 
-def _csv(text: str, head: _Head, notes: list[str]) -> Iterator[Row]:
+def _csv(text: str, head: _CsvHeader, notes: list[str]) -> Iterator[LogRow]:
     names = [plain(cell) for cell in head.cells]
     lines = text.split("\n")
     shortest = 0
@@ -168,7 +168,7 @@ def _csv(text: str, head: _Head, notes: list[str]) -> Iterator[Row]:
             notes.append(f"line {line} was skipped because it appears to be cut off")
             return
         shortest = min(shortest or len(cells), len(cells))
-        yield Row(f"line {line}", dict(zip(names, cells, strict=False)))
+        yield LogRow(f"line {line}", dict(zip(names, cells, strict=False)))
 
 
 def _cells(
@@ -227,7 +227,7 @@ def _alone(line: str, separator: str, width: int) -> list[str]:
     return cells if len(cells) >= width else line.split(separator)
 
 
-def _json(text: str, notes: list[str]) -> Iterator[Row]:
+def _json(text: str, notes: list[str]) -> Iterator[LogRow]:
     """Read consecutive JSON documents, with or without newlines between them. Skip lines that are not JSON."""
     text = _FENCE.sub("", text) if "```" in text else text
     at, line, counted = _after(text, 0), 1, 0
@@ -242,10 +242,10 @@ def _json(text: str, notes: list[str]) -> Iterator[Row]:
                 at, in_list = begun.end(), True
                 continue
             if isinstance(exc, large_json.TooLarge):
-                members = large_json.Members(text, at, lambda key: plain(key) in _LISTS)
+                members = large_json.JsonMembers(text, at, lambda key: plain(key) in _LISTS)
                 for item in itertools.chain.from_iterable(map(_objects, members)):
                     found += 1
-                    yield Row(f"entry {found}", item)
+                    yield LogRow(f"entry {found}", item)
                 at = _after(text, members.at)
                 continue
             end = text.find("\n", at)
@@ -267,7 +267,7 @@ def _json(text: str, notes: list[str]) -> Iterator[Row]:
                     place = f"entry {found + broken}"
                 elif len(leading) > 1:
                     place = f"entry {number}" if line == 1 else f"{place}, entry {number}"
-                yield Row(place, item)
+                yield LogRow(place, item)
         at = _after(text, end)
     if broken > found:
         raise _refused(first, "use JSON Lines, one JSON document, CSV, or a Celery worker log at level INFO")

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
 
-from redrive.doctor.history import Budget, Delivery, Opened
+from redrive.doctor.history import AttemptSeries, LoggedDelivery, SeriesReason
 from redrive.doctor.keys import difference
 from redrive.domain.units import SECOND
 
@@ -62,7 +62,7 @@ ADVICE: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class DoctorFinding:
     """A detected problem and its evidence."""
 
     rule: Rule
@@ -76,33 +76,35 @@ class Finding:
         return self.command or ADVICE[self.rule]
 
 
-def limit_of(delivery: Delivery) -> int:
+def limit_of(delivery: LoggedDelivery) -> int:
     """Return a delivery's maximum attempts: the limit stated in the log, or else the highest attempt number seen."""
     stated = max((budget.allowed or 0 for budget in delivery.budgets), default=0)
     return stated or max(budget.highest for budget in delivery.budgets) or UNSTATED
 
 
-def findings_of(delivery: Delivery) -> tuple[Finding, ...]:
+def findings_of(delivery: LoggedDelivery) -> tuple[DoctorFinding, ...]:
     """Apply the per-delivery rules."""
-    return tuple(Finding(rule, evidence) for rule, look in _OF_ONE.items() if (evidence := look(delivery)) is not None)
+    return tuple(
+        DoctorFinding(rule, evidence) for rule, look in _OF_ONE.items() if (evidence := look(delivery)) is not None
+    )
 
 
-def _attempts_rise(delivery: Delivery) -> str | None:
+def _attempts_rise(delivery: LoggedDelivery) -> str | None:
     limit = limit_of(delivery)
-    replays = sum(budget.opened is Opened.REPLAYED for budget in delivery.budgets)
+    replays = sum(budget.opened is SeriesReason.REPLAYED for budget in delivery.budgets)
     permitted = limit * (1 + replays)
     if delivery.attempts < max(2 * permitted, permitted + EXCESS):
         return None
     return f"{delivery.attempts:,} attempts for one delivery, but the limit is {limit:,}"
 
 
-def _no_limit(delivery: Delivery) -> str | None:
+def _no_limit(delivery: LoggedDelivery) -> str | None:
     attempts = max((budget.highest for budget in delivery.budgets if budget.allowed is None), default=0)
     return f"one ID reached attempt {attempts:,}, and the log shows no attempt limit" if attempts > UNSTATED else None
 
 
-def _several_ids(delivery: Delivery) -> str | None:
-    opening = [one for one in delivery.budgets if one.opened in (Opened.FIRST, Opened.NEW_ID)]
+def _several_ids(delivery: LoggedDelivery) -> str | None:
+    opening = [one for one in delivery.budgets if one.opened in (SeriesReason.FIRST, SeriesReason.NEW_ID)]
     producers = {budget.first("producer") for budget in opening}
     if len(opening) < 2 or len(opening) == len(producers):
         return None  # one ID per producer is reported as TWO_PRODUCERS
@@ -115,11 +117,11 @@ def _several_ids(delivery: Delivery) -> str | None:
     return f"{len(opening):,} IDs for {one} event and destination{what}: {some([name for name, _ in named])}"
 
 
-def _count_fell(delivery: Delivery) -> str | None:
+def _count_fell(delivery: LoggedDelivery) -> str | None:
     falls = [
         (before, budget)
         for before, budget in itertools.pairwise(delivery.budgets)
-        if budget.opened is Opened.COUNTED_ANEW
+        if budget.opened is SeriesReason.COUNTED_ANEW
     ]
     if not falls:
         return None
@@ -131,18 +133,18 @@ def _count_fell(delivery: Delivery) -> str | None:
     return f"the attempt number fell {times}from {before.highest} to {number} at {clock(after.at)}{deploy}"
 
 
-def _two_producers(delivery: Delivery) -> str | None:
-    opening = [one for one in delivery.budgets if one.opened in (Opened.FIRST, Opened.NEW_ID)]
+def _two_producers(delivery: LoggedDelivery) -> str | None:
+    opening = [one for one in delivery.budgets if one.opened in (SeriesReason.FIRST, SeriesReason.NEW_ID)]
     producers = list(dict.fromkeys(name for budget in opening if (name := budget.first("producer"))))
     return f"{len(producers)} producers enqueued it: {some(producers)}" if len(producers) > 1 else None
 
 
-def _replay_of_replay(delivery: Delivery) -> str | None:
-    replays = [budget for budget in delivery.budgets if budget.opened is Opened.REPLAYED]
+def _replay_of_replay(delivery: LoggedDelivery) -> str | None:
+    replays = [budget for budget in delivery.budgets if budget.opened is SeriesReason.REPLAYED]
     return f"replayed {len(replays)} times, the last at {clock(replays[-1].at)}" if len(replays) > 1 else None
 
 
-def _age_too_short(delivery: Delivery) -> str | None:
+def _age_too_short(delivery: LoggedDelivery) -> str | None:
     late = [
         entry
         for budget in delivery.budgets
@@ -153,7 +155,7 @@ def _age_too_short(delivery: Delivery) -> str | None:
     return None if over is None else f"it reached its maximum age at {clock(over)}, before the next retry was due"
 
 
-_OF_ONE: Final[dict[Rule, Callable[[Delivery], str | None]]] = {
+_OF_ONE: Final[dict[Rule, Callable[[LoggedDelivery], str | None]]] = {
     Rule.ATTEMPTS_RISE: _attempts_rise,
     Rule.NO_LIMIT: _no_limit,
     Rule.SEVERAL_IDS: _several_ids,
@@ -164,9 +166,11 @@ _OF_ONE: Final[dict[Rule, Callable[[Delivery], str | None]]] = {
 }
 
 
-def findings_of_destinations(deliveries: Sequence[Delivery]) -> Iterator[tuple[list[Delivery], Finding]]:
+def findings_of_destinations(
+    deliveries: Sequence[LoggedDelivery],
+) -> Iterator[tuple[list[LoggedDelivery], DoctorFinding]]:
     """Apply the per-destination rules. Yield each finding with the affected deliveries."""
-    by_destination: dict[str, list[Delivery]] = defaultdict(list)
+    by_destination: dict[str, list[LoggedDelivery]] = defaultdict(list)
     for delivery in deliveries:
         by_destination[delivery.destination].append(delivery)
     shows = shows_successes(deliveries)
@@ -178,22 +182,22 @@ def findings_of_destinations(deliveries: Sequence[Delivery]) -> Iterator[tuple[l
             if len(spent) >= MANY:
                 retries = sum(delivery.attempts - 1 for delivery in spent)
                 evidence = f"none of {len(spent):,} deliveries that were retried succeeded, after {retries:,} retries"
-                yield spent, Finding(Rule.NEVER_SUCCEEDS, evidence)
+                yield spent, DoctorFinding(Rule.NEVER_SUCCEEDS, evidence)
         last = [
             one for one in saved if (allowed := one.budgets[-1].allowed) and 2 < allowed <= one.budgets[-1].attempts
         ]
         if len(last) >= MANY and 2 * len(last) >= len(saved):
             evidence = f"{len(last):,} of {len(saved):,} retried deliveries succeeded on the last attempt allowed"
-            yield last, Finding(Rule.ONLY_JUST, evidence)
+            yield last, DoctorFinding(Rule.ONLY_JUST, evidence)
     yield from _double_schedules(deliveries)
 
 
-def shows_successes(deliveries: Iterable[Delivery]) -> bool:
+def shows_successes(deliveries: Iterable[LoggedDelivery]) -> bool:
     """Return whether any retry succeeded. If none did, the log may be a dead-letter export that omits successes."""
     return any(delivery.delivered and delivery.attempts > 1 for delivery in deliveries)
 
 
-def _is_over(delivery: Delivery, others: Iterable[Delivery]) -> bool:
+def _is_over(delivery: LoggedDelivery, others: Iterable[LoggedDelivery]) -> bool:
     """Return whether retries have ended: the budget is spent, or the job has been idle far beyond its delays."""
     last = delivery.budgets[-1]
     if last.allowed is not None:
@@ -203,10 +207,10 @@ def _is_over(delivery: Delivery, others: Iterable[Delivery]) -> bool:
     return end - tries[-1] > 4 * (tries[-1] - tries[0])
 
 
-def _double_schedules(deliveries: Sequence[Delivery]) -> Iterator[tuple[list[Delivery], Finding]]:
+def _double_schedules(deliveries: Sequence[LoggedDelivery]) -> Iterator[tuple[list[LoggedDelivery], DoctorFinding]]:
     """Detect duplicate schedulers: jobs without an event ID that arrive in pairs from two producers."""
-    by_work: dict[tuple[str, str], list[Budget]] = defaultdict(list)
-    whole: dict[int, Delivery] = {}
+    by_work: dict[tuple[str, str], list[AttemptSeries]] = defaultdict(list)
+    whole: dict[int, LoggedDelivery] = {}
     for delivery in deliveries:
         first = delivery.budgets[0]
         if not delivery.event and len(delivery.budgets) == 1 and first.first("producer"):
@@ -225,7 +229,7 @@ def _double_schedules(deliveries: Sequence[Delivery]) -> Iterator[tuple[list[Del
         if len(pairs) >= 3 and 10 * len(pairs) >= 4 * len(runs):
             producers = list(dict.fromkeys(one.first("producer") for pair in pairs for one in pair))
             evidence = f"{len(pairs):,} of its runs were enqueued twice at once, by {some(producers)}"
-            yield [whole[id(one)] for pair in pairs for one in pair], Finding(Rule.TWO_PRODUCERS, evidence)
+            yield [whole[id(one)] for pair in pairs for one in pair], DoctorFinding(Rule.TWO_PRODUCERS, evidence)
 
 
 def clock(us: int) -> str:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from redrive.doctor.entry import Entry, Step
-from redrive.doctor.history import Budget, Delivery, Opened
+from redrive.doctor.entry import LogEntry, LogStep
+from redrive.doctor.history import AttemptSeries, LoggedDelivery, SeriesReason
 
 _FIRST: Final = 3
 _LAST: Final = 1
@@ -15,7 +15,7 @@ _LAST: Final = 1
 Line = tuple[int | None, str]
 
 
-def timeline(delivery: Delivery) -> Iterator[Line]:
+def timeline(delivery: LoggedDelivery) -> Iterator[Line]:
     """Yield (time in microseconds, text) lines. A line without a time marks omitted items."""
     budgets = delivery.budgets
     left_out = len(budgets) - _FIRST - _LAST
@@ -29,16 +29,16 @@ def timeline(delivery: Delivery) -> Iterator[Line]:
         yield from _attempts(budget)
 
 
-def _opening(budget: Budget, before: Budget | None) -> str:
+def _opening(budget: AttemptSeries, before: AttemptSeries | None) -> str:
     producer, release = budget.first("producer"), budget.first("release")
     by = f", enqueued by {producer}" if producer else ""
     if before is None:
         return budget.job + by
-    if budget.opened is Opened.COUNTED_ANEW:
+    if budget.opened is SeriesReason.COUNTED_ANEW:
         was = before.first("release")
         deploy = f", release changed from {was} to {release}" if was and release and was != release else ""
         return f"same ID, attempt count reset{deploy}"
-    if budget.opened is Opened.REPLAYED:
+    if budget.opened is SeriesReason.REPLAYED:
         return f"a replay{by}" if budget.job == before.job else f"a replay, {budget.job}{by}"
     failed = before.failed_at is not None and before.delivered_at is None and before.failed_at <= budget.at
     after = (
@@ -51,13 +51,13 @@ def _opening(budget: Budget, before: Budget | None) -> str:
     return f"a new ID{after}, {budget.job}{by}"
 
 
-def _was(before: Budget, budget: Budget) -> bool:
+def _was(before: AttemptSeries, budget: AttemptSeries) -> bool:
     return before.delivered_at is not None and before.delivered_at <= budget.at
 
 
-def _attempts(budget: Budget) -> Iterator[Line]:
-    ends = [entry for entry in budget.entries if entry.step in (Step.FAILED, Step.DELIVERED)]
-    shown = ends or [entry for entry in budget.entries if entry.step is Step.STARTED]
+def _attempts(budget: AttemptSeries) -> Iterator[Line]:
+    ends = [entry for entry in budget.entries if entry.step in (LogStep.FAILED, LogStep.DELIVERED)]
+    shown = ends or [entry for entry in budget.entries if entry.step is LogStep.STARTED]
     left_out = len(shown) - _FIRST - _LAST
     for number, entry in enumerate(shown):
         if left_out > 1 and _FIRST <= number < len(shown) - _LAST:
@@ -67,7 +67,7 @@ def _attempts(budget: Budget) -> Iterator[Line]:
         yield entry.at, f"  {_attempt(entry)}"
 
 
-def _attempt(entry: Entry) -> str:
+def _attempt(entry: LogEntry) -> str:
     number = f" {entry.attempt}" if entry.attempt else ""
-    error = f": {entry.error}" if entry.error and entry.step is Step.FAILED else ""
+    error = f": {entry.error}" if entry.error and entry.step is LogStep.FAILED else ""
     return f"attempt{number} {entry.step.value}{error}"

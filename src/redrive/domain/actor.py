@@ -114,7 +114,7 @@ class Actor(str):
         if allowed is not None and tenant not in allowed:
             raise Forbidden(f"{self} may only access these tenants: {', '.join(sorted(allowed))}", param="tenant")
 
-    def may_touch(self, tenant: str) -> bool:
+    def may_access_tenant(self, tenant: str) -> bool:
         """Return whether the actor has access to the tenant."""
         return self.tenants is None or tenant in self.tenants
 
@@ -123,7 +123,7 @@ class Actor(str):
         return self.event_types is None or any(filter_matches(text, event_type) for text in self.event_types)
 
     @property
-    def sees_all(self) -> bool:
+    def is_unrestricted(self) -> bool:
         """Whether the actor has no tenant or event type restrictions."""
         return self.tenants is None and self.event_types is None
 
@@ -159,14 +159,14 @@ def is_confined(actor: str) -> bool:
 
 def sees_all(actor: str) -> bool:
     """Return whether the actor has no tenant or event type restrictions."""
-    return actor.sees_all if isinstance(actor, Actor) else True
+    return actor.is_unrestricted if isinstance(actor, Actor) else True
 
 
 def sees(actor: str, tenant: str, event_type: str | None) -> bool:
     """Return whether both the tenant and the event type (None for jobs) are in the actor's scope."""
     if not isinstance(actor, Actor):
         return True
-    return actor.selected_tenant in (None, tenant) and actor.may_touch(tenant) and actor.may_publish(event_type)
+    return actor.selected_tenant in (None, tenant) and actor.may_access_tenant(tenant) and actor.may_publish(event_type)
 
 
 def permit(actor: str, least: Role, doing: str, *tenants: str | None, event_type: str | None = None) -> None:

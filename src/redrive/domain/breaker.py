@@ -82,7 +82,7 @@ class BreakerRules:
         return min(self.open_us << min(opens - 1, 20), self.open_most_us)
 
 
-class Window(NamedTuple):
+class BreakerWindow(NamedTuple):
     """A destination's attempt counts since the first failure in the window, which occurred at ``since``."""
 
     succeeded: int
@@ -102,7 +102,7 @@ class BreakerState(NamedTuple):
     opens: int = 0
 
 
-class Seen(NamedTuple):
+class LatestAttempts(NamedTuple):
     """When a destination's latest successful and latest failed attempts started, according to one worker report.
 
     A field is None if the report has no such attempt.
@@ -112,7 +112,7 @@ class Seen(NamedTuple):
     failed_started_at: int | None = None
 
 
-class Move(NamedTuple):
+class BreakerTransition(NamedTuple):
     """A circuit breaker state transition and its reason."""
 
     breaker: Breaker
@@ -135,7 +135,9 @@ def speaks(outcome: Outcome) -> bool | None:
     return None
 
 
-def judge_breaker(rules: BreakerRules, now: int, standing: BreakerState, window: Window, seen: Seen) -> Move | None:
+def judge_breaker(
+    rules: BreakerRules, now: int, standing: BreakerState, window: BreakerWindow, seen: LatestAttempts
+) -> BreakerTransition | None:
     """Return the circuit breaker's next transition, or None if its state does not change.
 
     A half-open breaker ignores attempts that started before it became half-open.
@@ -143,7 +145,7 @@ def judge_breaker(rules: BreakerRules, now: int, standing: BreakerState, window:
     if not rules.enabled:
         if standing.breaker is Breaker.CLOSED:
             return None
-        return Move(Breaker.CLOSED, 0, 0, "closed", "circuit breakers are disabled")
+        return BreakerTransition(Breaker.CLOSED, 0, 0, "closed", "circuit breakers are disabled")
     if standing.breaker is Breaker.CLOSED:
         if window.ended < rules.volume or window.failed < rules.share * window.ended:
             return None
@@ -151,12 +153,12 @@ def judge_breaker(rules: BreakerRules, now: int, standing: BreakerState, window:
             return None
         within = max(rules.window_us, now - (window.since or now)) / SECOND
         why = f"{window.failed} of {window.ended} attempts failed within {within:.3g} s"
-        return Move(Breaker.OPEN, now + rules.open_for(1), 1, "opened", why)
+        return BreakerTransition(Breaker.OPEN, now + rules.open_for(1), 1, "opened", why)
     if standing.breaker is Breaker.HALF_OPEN:
         if seen.succeeded_started_at is not None and seen.succeeded_started_at >= standing.since:
-            return Move(Breaker.CLOSED, 0, 0, "closed", "the trial delivery succeeded")
+            return BreakerTransition(Breaker.CLOSED, 0, 0, "closed", "the trial delivery succeeded")
         if seen.failed_started_at is not None and seen.failed_started_at >= standing.since:
             opens = standing.opens + 1
             why = f"the trial delivery failed ({standing.opens} in a row)"
-            return Move(Breaker.OPEN, now + rules.open_for(opens), opens, "reopened", why)
+            return BreakerTransition(Breaker.OPEN, now + rules.open_for(opens), opens, "reopened", why)
     return None

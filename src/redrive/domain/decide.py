@@ -10,7 +10,7 @@ import enum
 from dataclasses import dataclass, replace
 from typing import Final
 
-from redrive.domain.delivery import AFTER_SUCCESS, Cause, Disposition, Hold, Standing
+from redrive.domain.delivery import AFTER_SUCCESS, DeadLetterCause, DeliverySnapshot, Disposition, HoldReason
 from redrive.domain.effect import may_have_acted
 from redrive.domain.gates import blocks
 from redrive.domain.outcome import SUCCESS, UNCHARGED, Category, Flag, Outcome, OutcomeKind
@@ -33,7 +33,7 @@ _SNOOZED: Final = Flag.SNOOZED.value
 _FINAL: Final = Flag.FINAL.value
 
 
-class Entry(enum.Enum):
+class EntryKind(enum.Enum):
     """The kind of ledger entry that records a decision."""
 
     ATTEMPT = "attempt"
@@ -55,17 +55,19 @@ class Decision:
     """
 
     disposition: Disposition
-    entry: Entry
+    entry: EntryKind
     category: Category
     attempt: int
     delay_us: int = 0
-    cause: Cause | None = None
-    hold: Hold = Hold.NONE
+    cause: DeadLetterCause | None = None
+    hold: HoldReason = HoldReason.NONE
     ambiguous: bool = False
     flags: Flag = Flag.NONE
 
 
-def decide(delivery: Standing, outcome: Outcome, policy: Policy, now: int, u: float, min_delay_us: int = 0) -> Decision:
+def decide(
+    delivery: DeliverySnapshot, outcome: Outcome, policy: Policy, now: int, u: float, min_delay_us: int = 0
+) -> Decision:
     """Return the delivery's next state after ``outcome``. Never raises.
 
     ``now`` is Unix time in microseconds, and ``u`` is a uniform random number in [0, 1).
@@ -81,26 +83,28 @@ def decide(delivery: Standing, outcome: Outcome, policy: Policy, now: int, u: fl
         return _late(delivery, outcome)
     if outcome.kind in SUCCESS:
         disposition = AFTER_SUCCESS[outcome.kind]
-        return Decision(disposition, Entry.ATTEMPT, outcome.category, delivery.attempt, flags=outcome.flags)
+        return Decision(disposition, EntryKind.ATTEMPT, outcome.category, delivery.attempt, flags=outcome.flags)
     if outcome.kind in UNCHARGED and not _counts_as_attempt(delivery, outcome):
         decision = _deferred(delivery, outcome, min_delay_us)
     else:
         decision = _charged(delivery, outcome, policy, u)
     if delivery.cancel_requested:
-        return replace(decision, disposition=Disposition.CANCELLED, delay_us=0, cause=None, hold=Hold.NONE)
+        return replace(decision, disposition=Disposition.CANCELLED, delay_us=0, cause=None, hold=HoldReason.NONE)
     if decision.disposition is Disposition.WAITING and now + decision.delay_us >= delivery.deadline_at:
-        return replace(decision, disposition=Disposition.DEAD, cause=Cause.AGE_EXHAUSTED, hold=Hold.NONE)
+        return replace(
+            decision, disposition=Disposition.DEAD, cause=DeadLetterCause.AGE_EXHAUSTED, hold=HoldReason.NONE
+        )
     return decision
 
 
-def _counts_as_attempt(delivery: Standing, outcome: Outcome) -> bool:
+def _counts_as_attempt(delivery: DeliverySnapshot, outcome: Outcome) -> bool:
     """Return whether an attempt that never started uses the retry budget anyway."""
     # Only local faults ever count. A pause, or waiting for a newer worker, may legitimately take a long time.
     own_fault = outcome.kind is OutcomeKind.DEFERRED and outcome.category is Category.OWN_FAULT
     return own_fault and delivery.own_faults + 1 >= OWN_FAULTS_PER_ATTEMPT
 
 
-def _deferred(delivery: Standing, outcome: Outcome, min_delay_us: int) -> Decision:
+def _deferred(delivery: DeliverySnapshot, outcome: Outcome, min_delay_us: int) -> Decision:
     """Reschedule a delivery whose attempt never started, without counting the attempt."""
     disabled = outcome.category is Category.DESTINATION_DISABLED
     doublings = 0
@@ -108,16 +112,16 @@ def _deferred(delivery: Standing, outcome: Outcome, min_delay_us: int) -> Decisi
         doublings = min(max(delivery.own_faults, 0), OWN_FAULT_DOUBLINGS)
     return Decision(
         Disposition.WAITING,
-        Entry.DEFERRAL,
+        EntryKind.DEFERRAL,
         outcome.category,
         delivery.attempt - 1,
         delay_us=max(MIN_DEFERRAL << doublings, min_delay_us),
-        hold=Hold.DESTINATION_DISABLED if disabled else Hold.NONE,
+        hold=HoldReason.DESTINATION_DISABLED if disabled else HoldReason.NONE,
         ambiguous=delivery.ambiguous,
     )
 
 
-def _charged(delivery: Standing, outcome: Outcome, policy: Policy, u: float) -> Decision:
+def _charged(delivery: DeliverySnapshot, outcome: Outcome, policy: Policy, u: float) -> Decision:
     """Schedule a retry if the outcome and retry budget allow it, otherwise dead-letter the delivery."""
     # A handler that raises Retry has used its attempt, and may rely on the attempt number increasing.
     throttled = blocks(outcome) and not outcome.block_destination
@@ -129,22 +133,22 @@ def _charged(delivery: Standing, outcome: Outcome, policy: Policy, u: float) -> 
     ambiguous = may_have_acted(outcome.kind, outcome.category) or (
         delivery.ambiguous and not flags._value_ & _RULED_OUT
     )
-    cause: Cause | None = None
+    cause: DeadLetterCause | None = None
     if outcome.kind is OutcomeKind.PERMANENT:
-        cause = Cause.PERMANENT
+        cause = DeadLetterCause.PERMANENT
     elif unknown and policy.on_unknown is OnUnknown.HOLD:
-        cause = Cause.AMBIGUOUS
+        cause = DeadLetterCause.AMBIGUOUS
     elif (delivery.attempt >= delivery.max_attempts or flags._value_ & _FINAL) and not told_to_wait:
         if ambiguous and policy.on_unknown is not OnUnknown.RETRY:
-            cause = Cause.AMBIGUOUS
+            cause = DeadLetterCause.AMBIGUOUS
         elif outcome.category is Category.WORKER_LOST:
-            cause = Cause.WORKER_LOST
+            cause = DeadLetterCause.WORKER_LOST
         else:
-            cause = Cause.ATTEMPTS_EXHAUSTED
+            cause = DeadLetterCause.ATTEMPTS_EXHAUSTED
     if cause is not None:
         return Decision(
             Disposition.DEAD,
-            Entry.ATTEMPT,
+            EntryKind.ATTEMPT,
             outcome.category,
             used,
             cause=cause,
@@ -156,7 +160,7 @@ def _charged(delivery: Standing, outcome: Outcome, policy: Policy, u: float) -> 
         delay = max(outcome.retry_after_us or 0, MIN_DEFERRAL)
     return Decision(
         Disposition.WAITING,
-        Entry.ATTEMPT,
+        EntryKind.ATTEMPT,
         outcome.category,
         used,
         delay_us=delay,
@@ -165,7 +169,7 @@ def _charged(delivery: Standing, outcome: Outcome, policy: Policy, u: float) -> 
     )
 
 
-def _late(delivery: Standing, outcome: Outcome) -> Decision:
+def _late(delivery: DeliverySnapshot, outcome: Outcome) -> Decision:
     """Decide a delivery's state when a worker reports a result after the ledger has already ended that attempt.
 
     The result must have the latest fencing token, which means that no newer attempt has started.
@@ -174,7 +178,7 @@ def _late(delivery: Standing, outcome: Outcome) -> Decision:
     accepted = delivery.disposition is Disposition.WAITING and outcome.kind in SUCCESS
     return Decision(
         AFTER_SUCCESS[outcome.kind] if accepted else delivery.disposition,
-        Entry.EVIDENCE,
+        EntryKind.EVIDENCE,
         outcome.category,
         delivery.attempt,
         ambiguous=delivery.ambiguous and not accepted,

@@ -50,7 +50,7 @@ class Lane(enum.IntEnum):
     REDRIVE = 2
 
 
-class Hold(enum.IntEnum):
+class HoldReason(enum.IntEnum):
     """Why a waiting delivery is not offered to workers. Stored by number."""
 
     NONE = 0
@@ -59,7 +59,7 @@ class Hold(enum.IntEnum):
     """An operator is holding this delivery until it is explicitly released."""
 
 
-class Stage(enum.IntEnum):
+class QueueStage(enum.IntEnum):
     """Whether a waiting delivery is queued normally, set aside until it is due, or needs an isolated process.
 
     This is a scheduling hint that never makes a delivery eligible by itself. Stored by number.
@@ -72,7 +72,7 @@ class Stage(enum.IntEnum):
     """Must run in an isolated process, because its previous worker was lost."""
 
 
-class Cause(enum.StrEnum):
+class DeadLetterCause(enum.StrEnum):
     """The reason a delivery was dead-lettered."""
 
     ATTEMPTS_EXHAUSTED = "attempts_exhausted"
@@ -128,7 +128,7 @@ def leases_of(rows: Iterable[Iterable[object]]) -> list[Lease]:
     return list(map(tuple.__new__, repeat(Lease), rows))
 
 
-class Standing(NamedTuple):
+class DeliverySnapshot(NamedTuple):
     """The fields of a delivery's state that :func:`redrive.domain.decide.decide` uses."""
 
     disposition: Disposition
@@ -156,7 +156,7 @@ class NewDelivery(NamedTuple):
     priority: int = 2
     delay_us: int = 0
     available_at: int | None = None
-    hold: Hold = Hold.NONE
+    hold: HoldReason = HoldReason.NONE
     key_text: str = ""
     """The idempotency key for display. Deduplication uses ``delivery_id``."""
     parent: bytes | None = None
@@ -166,7 +166,7 @@ class NewDelivery(NamedTuple):
     """The attempts and deadline inherited from a replaced job, which override those of the policy."""
 
 
-class NewEvent(NamedTuple):
+class EventToInsert(NamedTuple):
     """An event to insert, with the payload that all of its deliveries send."""
 
     event_id: bytes
@@ -183,7 +183,7 @@ class NewEvent(NamedTuple):
     """Restricts the event to one destination. None means all subscribers."""
 
 
-class Decided(enum.StrEnum):
+class AcceptResult(enum.StrEnum):
     """The result of enqueuing or publishing one item."""
 
     CREATED = "created"
@@ -193,7 +193,7 @@ class Decided(enum.StrEnum):
     """A queue depth limit was reached, so the whole call was rejected."""
 
 
-class Refusal(NamedTuple):
+class DepthLimitRejection(NamedTuple):
     """Details of the queue depth limit that rejected a call."""
 
     gate: Gate
@@ -212,17 +212,17 @@ class Refusal(NamedTuple):
     """Whether ``room_us`` is estimated from recent throughput, rather than a fallback value."""
 
 
-class Enqueued(NamedTuple):
+class EnqueueResult(NamedTuple):
     """The ledger's result for one enqueued delivery."""
 
     seq: int
     delivery_id: bytes
-    decided: Decided
-    refusal: Refusal | None = None
+    decided: AcceptResult
+    refusal: DepthLimitRejection | None = None
 
 
-class Matched(Enqueued):
-    """The result for a job whose key matched an earlier job. It compares and unpacks as a plain ``Enqueued``."""
+class MatchedJob(EnqueueResult):
+    """The result for a job whose key matched an earlier job. It compares and unpacks as a plain ``EnqueueResult``."""
 
     existing: Disposition | None = None
     """For a duplicate job, the existing job's state, unless retention has deleted it."""
@@ -230,7 +230,7 @@ class Matched(Enqueued):
     """The ID of the pending job that this one replaced."""
 
     @classmethod
-    def of(cls, result: Enqueued, *, state: int | None = None, replaced: bytes | None = None) -> Matched:
+    def of(cls, result: EnqueueResult, *, state: int | None = None, replaced: bytes | None = None) -> MatchedJob:
         """Add the earlier job's stored state or ID to ``result``."""
         matched = cls(*result)
         matched.existing = None if state is None else Disposition(state)
@@ -238,16 +238,16 @@ class Matched(Enqueued):
         return matched
 
 
-class Published(NamedTuple):
+class PublishResult(NamedTuple):
     """The ledger's result for one event, with the deliveries created when it was first published."""
 
     event_id: bytes
-    decided: Decided
-    deliveries: tuple[Enqueued, ...] = ()
-    refusal: Refusal | None = None
+    decided: AcceptResult
+    deliveries: tuple[EnqueueResult, ...] = ()
+    refusal: DepthLimitRejection | None = None
 
 
-class Closing(NamedTuple):
+class AttemptCompletion(NamedTuple):
     """The result of an attempt, to be recorded in the ledger.
 
     ``u`` in [0, 1) provides the retry jitter. ``duration_us`` is measured with the worker's monotonic clock. The ledger
@@ -271,7 +271,7 @@ class Closing(NamedTuple):
     """Lets the ledger record a failure without reading the delivery first."""
 
     @classmethod
-    def of(cls, lease: Lease, outcome: Outcome, u: float, duration_us: int) -> Closing:
+    def of(cls, lease: Lease, outcome: Outcome, u: float, duration_us: int) -> AttemptCompletion:
         """Build the result of the attempt made under ``lease``."""
         # This runs for every attempt, and the generated constructor takes twice as long.
         return tuple.__new__(
@@ -293,7 +293,7 @@ class Closing(NamedTuple):
         )
 
 
-class Closed(enum.StrEnum):
+class CompletionStatus(enum.StrEnum):
     """How the ledger handled an attempt's result."""
 
     APPLIED = "applied"

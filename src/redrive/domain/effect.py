@@ -25,7 +25,7 @@ TELLING: Final = Flag.LATE | Flag.RECEIVER_DUPLICATE
 """Flags that make a failed attempt ambiguous: it was recorded late, or the receiver reported a duplicate."""
 
 
-class Verdict(enum.StrEnum):
+class EffectVerdict(enum.StrEnum):
     """Whether a delivery has taken effect. The values are public."""
 
     NONE = "none"
@@ -60,7 +60,7 @@ AMBIGUITY_TEXT: Final[Mapping[str, str]] = {
 }
 
 
-class Tried(NamedTuple):
+class AttemptRecord(NamedTuple):
     """The recorded result of one attempt."""
 
     generation: int
@@ -79,7 +79,7 @@ class Effect(NamedTuple):
     ``open`` lists those attempts in order, as (replay generation, attempt number) pairs.
     """
 
-    verdict: Verdict
+    verdict: EffectVerdict
     open: tuple[tuple[int, int], ...] = ()
 
 
@@ -93,7 +93,7 @@ def may_have_acted(outcome: str, category: str) -> bool:
     return unclassified or outcome == OutcomeKind.UNKNOWN
 
 
-def leaves_open(attempt: Tried) -> bool:
+def leaves_open(attempt: AttemptRecord) -> bool:
     """Return whether a failed attempt may have taken effect, so that replaying the delivery could duplicate it.
 
     Keep in sync with the SQL version, ``redrive.ledger.queries.filters.in_doubt``.
@@ -105,7 +105,7 @@ def leaves_open(attempt: Tried) -> bool:
     )
 
 
-def ambiguity_of(attempts: Iterable[Tried], *, imported: bool = False) -> Ambiguity | None:
+def ambiguity_of(attempts: Iterable[AttemptRecord], *, imported: bool = False) -> Ambiguity | None:
     """Return the most serious reason that any of a delivery's attempts may have taken effect, or None."""
     reasons = set[Ambiguity]()
     for attempt in attempts:
@@ -118,7 +118,7 @@ def ambiguity_of(attempts: Iterable[Tried], *, imported: bool = False) -> Ambigu
     return next((reason for reason in Ambiguity if reason in reasons), None)
 
 
-def _reason(attempt: Tried) -> Ambiguity:
+def _reason(attempt: AttemptRecord) -> Ambiguity:
     if attempt.idempotent:
         return Ambiguity.IDEMPOTENT
     if attempt.outcome == OutcomeKind.UNKNOWN or attempt.status in GATEWAY_STATUSES or attempt.flags & TELLING:
@@ -126,7 +126,7 @@ def _reason(attempt: Tried) -> Ambiguity:
     return Ambiguity.EXCEPTION if attempt.status is None else Ambiguity.ERROR_RESPONSE
 
 
-def judge(attempts: Iterable[Tried], *, reported: bool = False, imported: bool = False) -> Effect:
+def judge(attempts: Iterable[AttemptRecord], *, reported: bool = False, imported: bool = False) -> Effect:
     """Determine whether a delivery took effect, given its attempts in chronological order.
 
     ``reported`` means that a success arrived too late to change the state. A confirm function that finds no effect
@@ -142,5 +142,5 @@ def judge(attempts: Iterable[Tried], *, reported: bool = False, imported: bool =
         if leaves_open(attempt):
             doubtful.append((attempt.generation, attempt.number))
     if reported:
-        return Effect(Verdict.APPLIED)
-    return Effect(Verdict.IN_DOUBT, tuple(doubtful)) if doubtful or imported else Effect(Verdict.NONE)
+        return Effect(EffectVerdict.APPLIED)
+    return Effect(EffectVerdict.IN_DOUBT, tuple(doubtful)) if doubtful or imported else Effect(EffectVerdict.NONE)

@@ -37,7 +37,7 @@ def per_second(count: float, window_us: int) -> float:
     return count * 1e6 / max(window_us, MINUTE)
 
 
-class Bound(enum.StrEnum):
+class Bottleneck(enum.StrEnum):
     """The bottleneck that limits throughput."""
 
     NO_WORKER = "no_worker"
@@ -53,7 +53,7 @@ class Capacity:
     """Maximum attempts per second (None if unknown) and the bottleneck that determines it."""
 
     per_second: float | None
-    bound: Bound
+    bound: Bottleneck
 
 
 def capacity(slots: int, attempt_us: float | None, rate: float | None, concurrency: int | None) -> Capacity:
@@ -66,15 +66,15 @@ def capacity(slots: int, attempt_us: float | None, rate: float | None, concurren
         concurrency: Strictest applicable concurrency limit.
     """
     if slots <= 0:
-        return Capacity(0.0, Bound.NO_WORKER)
+        return Capacity(0.0, Bottleneck.NO_WORKER)
     held = concurrency is not None and concurrency < slots
     places = concurrency if held and concurrency is not None else slots
     served = places * 1e6 / attempt_us if attempt_us is not None and attempt_us > 0 else None
     if rate is not None and (served is None or rate <= served):
-        return Capacity(rate, Bound.RATE)
+        return Capacity(rate, Bottleneck.RATE)
     if served is None:
-        return Capacity(None, Bound.UNKNOWN)
-    return Capacity(served, Bound.CONCURRENCY if held else Bound.SLOTS)
+        return Capacity(None, Bottleneck.UNKNOWN)
+    return Capacity(served, Bottleneck.CONCURRENCY if held else Bottleneck.SLOTS)
 
 
 def drain_us(waiting: int, attempts_each: float, per_second: float | None, offered: float) -> int | None:
@@ -93,6 +93,6 @@ def overloaded(capacity: Capacity, offered: float, lately: float, waiting: int) 
     ``offered`` and ``lately`` are those two loads, in attempts per second. Returns False after a burst has ended, if no
     worker is running, or if the capacity is unknown.
     """
-    if capacity.bound in (Bound.NO_WORKER, Bound.UNKNOWN) or capacity.per_second is None or waiting <= 0:
+    if capacity.bound in (Bottleneck.NO_WORKER, Bottleneck.UNKNOWN) or capacity.per_second is None or waiting <= 0:
         return False
     return min(offered, lately) > capacity.per_second

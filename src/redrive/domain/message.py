@@ -22,7 +22,7 @@ ORIGIN_HEADER: Final = "redrive-origin"
 
 
 @dataclass(frozen=True, slots=True)
-class Typed:
+class TypedHeader:
     """A header value with a broker's own type, such as SQS's ``Number.int`` or AMQP's 64-bit ``long``."""
 
     type: str
@@ -30,7 +30,7 @@ class Typed:
 
 
 @dataclass(frozen=True, slots=True)
-class Message:
+class QueueMessage:
     """The content of a message.
 
     Attributes:
@@ -50,7 +50,7 @@ class Message:
     origin: Mapping[str, Any] | None = None
 
 
-def encode(message: Message) -> bytes:
+def encode(message: QueueMessage) -> bytes:
     """Encode a message so that equal messages give equal bytes. Raises :class:`PayloadInvalid` for unknown types."""
     document: dict[str, Any] = {}
     try:
@@ -68,13 +68,13 @@ def encode(message: Message) -> bytes:
         raise PayloadInvalid("a header is not valid Unicode or is nested too deeply", param="headers") from None
 
 
-def decode(payload: bytes, content_type: str = CONTENT_TYPE) -> Message:
+def decode(payload: bytes, content_type: str = CONTENT_TYPE) -> QueueMessage:
     """Return the message stored in a delivery. A payload of any other content type is itself the message body."""
     if content_type != CONTENT_TYPE:
-        return Message(payload, properties={"content_type": content_type})
+        return QueueMessage(payload, properties={"content_type": content_type})
     document = _DECODER.decode(payload.decode())
     body = document.pop("body")
-    return Message(body.encode() if isinstance(body, str) else body, **document)
+    return QueueMessage(body.encode() if isinstance(body, str) else body, **document)
 
 
 def _tag(value: Any) -> Any:
@@ -90,7 +90,7 @@ def _tag(value: Any) -> Any:
             return {"$decimal": str(value)}
         case datetime():
             return {"$time": value.isoformat()}
-        case Typed():
+        case TypedHeader():
             return {"$typed": [value.type, _tag(value.value)]}
         case list() | tuple():
             return [_tag(item) for item in value]
@@ -112,6 +112,6 @@ _TAGS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "$float": float,
     "$pairs": dict,
     "$time": datetime.fromisoformat,
-    "$typed": lambda pair: Typed(*pair),
+    "$typed": lambda pair: TypedHeader(*pair),
 }
 _DECODER: Final = json.JSONDecoder(object_hook=_untag)

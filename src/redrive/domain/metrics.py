@@ -20,7 +20,7 @@ class SweepBacklog(NamedTuple):
     """When the last complete sweep ended."""
 
 
-class Counted(enum.StrEnum):
+class WorkerCounter(enum.StrEnum):
     """Counters of worker activity. The values are stored in the ledger and must never be renamed."""
 
     ATTEMPTS = "attempts"

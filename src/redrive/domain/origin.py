@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
-from redrive.domain.message import ORIGIN_HEADER, Message
+from redrive.domain.message import ORIGIN_HEADER, QueueMessage
 
 RETURN_EXCHANGE: Final = "redrive.return."
 """Prefix of the RabbitMQ exchange through which a replay reaches one queue."""
@@ -73,7 +73,7 @@ class _Route(NamedTuple):
     routing_key: str
 
 
-def locate(message: Message, topology: Topology) -> Origin:
+def locate(message: QueueMessage, topology: Topology) -> Origin:
     """Find the origin of a RabbitMQ message, or of an SQS message for which SQS reported no source queue."""
     deaths, route = _deaths(message.headers), _spring_route(message.headers)
     named = {*_republished_from(message, route), *_dead_lettered_from(deaths, topology)}
@@ -152,7 +152,7 @@ def _spring_route(headers: Mapping[str, Any]) -> _Route | None:
     return None if exchange is None and key is None else _Route(exchange, key or "")
 
 
-def _republished_from(message: Message, route: _Route | None) -> Iterator[str]:
+def _republished_from(message: QueueMessage, route: _Route | None) -> Iterator[str]:
     """Yield the queues that frameworks recorded when they moved the message to an error queue."""
     headers = message.headers
     names = [_text(headers.get(name)) for name in _QUEUE_HEADERS]

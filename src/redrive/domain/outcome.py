@@ -145,7 +145,7 @@ class Flag(enum.IntFlag):
     CONFIRMED = 8
     """A confirm function found that an earlier attempt took effect, so nothing was sent."""
     CLOSED_IN_HANDLER = 16
-    """Effect and outcome committed in one transaction (``ctx.close_in``)."""
+    """Effect and outcome committed in one transaction (``ctx.complete_in``)."""
     RULED_OUT = 32
     """A confirm function found that no earlier attempt took effect; then the attempt itself ran."""
     TOLD_TO_WAIT = 64

@@ -12,7 +12,7 @@ REPLACES: Final = "replaces"
 """Kind of the history entry of a job that took over another job's retry budget. Its amount is the deadline."""
 
 
-class Mode(enum.StrEnum):
+class MergeMode(enum.StrEnum):
     """The effect of an enqueue on a pending job. The values are stored."""
 
     KEEP = "keep"
@@ -25,12 +25,12 @@ class Merge(NamedTuple):
     """A request to merge a new job into the pending job of the key ``key_id``, if there is one."""
 
     key_id: bytes
-    mode: Mode
+    mode: MergeMode
     max_wait: int = 0
     """The longest that debouncing may postpone a job after its first enqueue."""
 
 
-class Timing(NamedTuple):
+class PendingTiming(NamedTuple):
     """The due time and age budget of a pending job."""
 
     due_at: int
@@ -46,13 +46,13 @@ class Timing(NamedTuple):
         """
         return self.due_at <= now and self.deadline_at - now <= self.max_age // 4
 
-    def debounced(self, due_at: int) -> Timing:
+    def debounced(self, due_at: int) -> PendingTiming:
         """Postpone the first attempt towards ``due_at``, leaving at least half of the age budget."""
         if self.attempted:
             return self
         return self._replace(due_at=max(self.due_at, min(due_at, self.deadline_at - self.max_age // 2)))
 
-    def rescheduled(self, due_at: int, now: int) -> Timing:
+    def rescheduled(self, due_at: int, now: int) -> PendingTiming:
         """Move the next attempt to ``due_at``, without shortening a retry delay.
 
         Age counts from the first due time, so a job that has not been attempted keeps the age budget that it has left.

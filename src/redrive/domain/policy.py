@@ -142,7 +142,7 @@ class Policy:
         # 2 and 2.0 must serialize identically, so that equal policies have the same version.
         object.__setattr__(self, "factor", float(self.factor))
 
-    def ceiling(self, attempt: int) -> int:
+    def max_delay(self, attempt: int) -> int:
         """Return the capped backoff after ``attempt`` (1, 2, ...) in microseconds, before jitter.
 
         The exponent is capped first, since ``2.0 ** 1024`` overflows. The power uses integer thousandths of ``factor``
@@ -167,7 +167,7 @@ class Policy:
                 backoff. Unless jitter is ``none``, a random fraction of the backoff is added to it, so that throttled
                 deliveries do not all retry at once.
         """
-        ceiling = self.ceiling(attempt)
+        ceiling = self.max_delay(attempt)
         if not 0.0 <= u <= 1.0:
             u = 1.0 if u > 1.0 else 0.0  # NaN becomes 0
         spread = int(ceiling * u)

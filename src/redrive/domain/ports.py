@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
 from redrive.domain.breaker import BreakerRules
-from redrive.domain.delivery import Closed, Closing, Lease, LeaseKey
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease, LeaseKey
 from redrive.domain.outcome import Outcome
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.worker_report import WorkerReport
@@ -88,7 +88,7 @@ class Handler(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Reaped:
+class ReapResult:
     """The result of one pass of the reaper, which handles expired leases and deliveries."""
 
     expired_leases: int = 0
@@ -99,7 +99,7 @@ class Reaped:
     """The handler and destination of each attempt whose lease had expired."""
 
 
-class Grant(NamedTuple):
+class HandlerDefaults(NamedTuple):
     """The retry policy and envelope version for a handler's new jobs, and whether the handler is idempotent."""
 
     handler: str
@@ -108,7 +108,7 @@ class Grant(NamedTuple):
     idempotent: bool = False
 
 
-class Extended(NamedTuple):
+class RenewalResult(NamedTuple):
     """The result of renewing leases: the sequence numbers of the deliveries whose leases were not renewed."""
 
     lost: set[int]
@@ -117,7 +117,7 @@ class Extended(NamedTuple):
     """Leases that are still held but were locked by another transaction."""
 
 
-class Claimed(NamedTuple):
+class ClaimResult(NamedTuple):
     """The leases granted by a claim, with hints on when to claim again. Times are ledger microseconds."""
 
     leases: list[Lease]
@@ -139,7 +139,7 @@ class Claimed(NamedTuple):
     """Time spent waiting for limit rows locked by other claims."""
 
 
-class Wants(NamedTuple):
+class LaneDemand(NamedTuple):
     """How many first attempts, retries and replays a worker wants to lease.
 
     Quota that one of the three does not use goes to the others.
@@ -175,7 +175,7 @@ class WorkLedger(Protocol):
         self,
         name: str,
         routes: Iterable[tuple[str, int]],
-        grants: Sequence[Grant] = (),
+        grants: Sequence[HandlerDefaults] = (),
         slots: int = 0,
         app_version: str | None = None,
     ) -> int:
@@ -194,13 +194,13 @@ class WorkLedger(Protocol):
         self,
         worker: int,
         routes: Sequence[tuple[str, int]],
-        wants: Wants,
+        wants: LaneDemand,
         lease_us: int,
         *,
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = unheard,
-    ) -> Claimed:
+    ) -> ClaimResult:
         """Lease due deliveries that match a (handler, payload version) in ``routes``, counting an attempt for each.
 
         Selection is fair across tenants and flows, and limits are applied in the same statement. ``solo`` selects only
@@ -222,7 +222,7 @@ class WorkLedger(Protocol):
         """
         ...
 
-    async def close_attempts(self, worker: int, closings: Sequence[Closing]) -> list[Closed]:
+    async def close_attempts(self, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
         """Record outcomes and return one result for each, in order. Resubmit those with the result ``later``."""
         ...
 
@@ -244,7 +244,7 @@ class WorkLedger(Protocol):
         u: Sequence[float],
         routes: Iterable[tuple[str, int]],
         lost_by: Callable[[int], int] = at_once,
-    ) -> Reaped:
+    ) -> ReapResult:
         """Record expired leases as ``unknown``/``worker_lost``, and dead-letter deliveries past their maximum age.
 
         ``lost_by(now)`` is called in the transaction, from any thread, with the ledger time. If it returns ``now``, all
@@ -299,13 +299,13 @@ class Mechanism(Protocol):
         self,
         worker: int,
         routes: Sequence[tuple[str, int]],
-        wants: Wants,
+        wants: LaneDemand,
         lease_us: int,
         *,
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = unheard,
-    ) -> Claimed:
+    ) -> ClaimResult:
         """Claim up to the requested number of leases. See :meth:`WorkLedger.claim`."""
         ...
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from typing import Final, NamedTuple
 
-from redrive.domain.effect import Verdict
+from redrive.domain.effect import EffectVerdict
 from redrive.domain.policy import OnUnknown, Policy
 
 MAX_GENERATIONS: Final = 3
@@ -14,7 +14,7 @@ ATTEMPTS: Final = 3
 """Attempts per replay, unless the policy allows fewer. Kept low so that a repeated failure shows quickly."""
 
 
-class LeftOut(enum.StrEnum):
+class ExclusionReason(enum.StrEnum):
     """The reason a delivery is excluded from a replay."""
 
     APPLIED = "applied"
@@ -54,11 +54,11 @@ class LeftOut(enum.StrEnum):
     """Ledger retention has deleted the payload of the event to resend."""
 
 
-class Facts(NamedTuple):
+class ReplayEligibility(NamedTuple):
     """The facts that determine whether a dead letter can be replayed."""
 
     effect: str
-    """A :class:`~redrive.domain.effect.Verdict`."""
+    """A :class:`~redrive.domain.effect.EffectVerdict`."""
     generation: int
     elsewhere: bool = False
     disabled: bool = False
@@ -67,13 +67,13 @@ class Facts(NamedTuple):
     """Whether a live worker supports the handler and payload version. Also True if no worker is running."""
     recognised: bool = True
     """Whether a duplicate can be detected. True for webhooks, which carry their ID, and for idempotent handlers."""
-    obstacle: LeftOut | None = None
+    obstacle: ExclusionReason | None = None
     """The reason that the delivery cannot return to its queue or destination, if any."""
 
 
 def left_out(
-    facts: Facts, policy: Policy, *, doubts_settled: bool = False, most: int = MAX_GENERATIONS
-) -> LeftOut | None:
+    facts: ReplayEligibility, policy: Policy, *, doubts_settled: bool = False, most: int = MAX_GENERATIONS
+) -> ExclusionReason | None:
     """Return the reason to exclude a dead letter from a replay plan, or None if it is eligible.
 
     A delivery that may have taken effect is eligible if its policy uses a confirm function, or if it is a webhook whose
@@ -81,22 +81,22 @@ def left_out(
     charge a card twice; ``doubts_settled`` states that it was done. ``most`` is the maximum number of replays per
     delivery.
     """
-    if facts.effect == Verdict.APPLIED:
-        return LeftOut.APPLIED
+    if facts.effect == EffectVerdict.APPLIED:
+        return ExclusionReason.APPLIED
     if facts.elsewhere:
-        return LeftOut.ELSEWHERE
+        return ExclusionReason.ELSEWHERE
     if facts.obstacle is not None:
         return facts.obstacle
     is_safe = policy.on_unknown is OnUnknown.CONFIRM or (policy.on_unknown is OnUnknown.RETRY and facts.recognised)
-    if facts.effect == Verdict.IN_DOUBT and not is_safe and not doubts_settled:
-        return LeftOut.IN_DOUBT
+    if facts.effect == EffectVerdict.IN_DOUBT and not is_safe and not doubts_settled:
+        return ExclusionReason.IN_DOUBT
     if facts.disabled:
-        return LeftOut.DESTINATION_DISABLED
+        return ExclusionReason.DESTINATION_DISABLED
     if facts.paused:
-        return LeftOut.PAUSED
+        return ExclusionReason.PAUSED
     if facts.generation >= most:
-        return LeftOut.GENERATIONS_SPENT
-    return None if facts.served else LeftOut.NO_WORKER
+        return ExclusionReason.GENERATIONS_SPENT
+    return None if facts.served else ExclusionReason.NO_WORKER
 
 
 def budget(policy: Policy, now: int, attempts: int = ATTEMPTS) -> tuple[int, int]:

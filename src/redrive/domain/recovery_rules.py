@@ -21,22 +21,22 @@ def is_same_person(one: str, other: str) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Ceiling:
+class ReplayLimit:
     """The maximum size and rate of a replay for one role."""
 
     deliveries: int
     rate: Rate
 
-    def tightened_by(self, other: Ceiling) -> Ceiling:
+    def tightened_by(self, other: ReplayLimit) -> ReplayLimit:
         """Return the smaller size and the slower rate of the two limits."""
         slower = max(other.rate, self.rate, key=lambda rate: rate.interval_ns)
-        return Ceiling(min(self.deliveries, other.deliveries), slower)
+        return ReplayLimit(min(self.deliveries, other.deliveries), slower)
 
 
-def _ceiling(raw: object, name: str) -> Ceiling:
+def _ceiling(raw: object, name: str) -> ReplayLimit:
     if not isinstance(raw, Mapping) or set(raw) != {"deliveries", "rate"}:
         raise InvalidInput(f'{name} must be a table, for example {{ deliveries = 5000, rate = "10/s" }}')
-    return Ceiling(integer_in(0)(raw["deliveries"], f"{name}.deliveries"), Rate.parse(raw["rate"]))
+    return ReplayLimit(integer_in(0)(raw["deliveries"], f"{name}.deliveries"), Rate.parse(raw["rate"]))
 
 
 def _causes(raw: object, name: str) -> frozenset[str]:
@@ -67,11 +67,11 @@ class RecoveryRules:
         "failure. For other causes, a stated reason is enough.",
     )
     good_for: int = option(2 * HOUR, duration_us, "Time until a plan expires.", unit="us")
-    operator: Ceiling = option(  # noqa: RUF009 - declares a field
-        Ceiling(5000, Rate(10, 1_000_000)), _ceiling, "Maximum size and rate of a replay for the operator role."
+    operator: ReplayLimit = option(  # noqa: RUF009 - declares a field
+        ReplayLimit(5000, Rate(10, 1_000_000)), _ceiling, "Maximum size and rate of a replay for the operator role."
     )
-    approver: Ceiling = option(  # noqa: RUF009 - declares a field
-        Ceiling(100_000, Rate(100, 1_000_000)), _ceiling, "Maximum size and rate of a replay for the approver role."
+    approver: ReplayLimit = option(  # noqa: RUF009 - declares a field
+        ReplayLimit(100_000, Rate(100, 1_000_000)), _ceiling, "Maximum size and rate of a replay for the approver role."
     )
     approve_discard_over: int | None = option(
         None, _threshold, "Discards of more dead letters need a second person's approval.", default_text='``"never"``'
@@ -124,7 +124,7 @@ class RecoveryRules:
         """Return whether a plan of ``count`` deliveries needs a second person's approval."""
         return self.approve_over is not None and count > self.approve_over
 
-    def ceiling(self, role: Role) -> Ceiling | None:
+    def ceiling(self, role: Role) -> ReplayLimit | None:
         """Return the role's replay limits, or None if it is unlimited."""
         return self.approver if role is Role.APPROVER else None if role is Role.ADMIN else self.operator
 

@@ -20,7 +20,7 @@ _LEAST_UNDER_WAY: Final = 100
 """Minimum limit on unfinished deliveries, regardless of the rate."""
 
 
-class State(enum.StrEnum):
+class ReplayState(enum.StrEnum):
     """The state of a replay."""
 
     PLANNED = "planned"
@@ -36,10 +36,10 @@ class State(enum.StrEnum):
     @property
     def over(self) -> bool:
         """Whether the state is final, so that no more deliveries will be released."""
-        return self in (State.REJECTED, State.DONE, State.ENDED, State.EXPIRED)
+        return self in (ReplayState.REJECTED, ReplayState.DONE, ReplayState.ENDED, ReplayState.EXPIRED)
 
 
-class Progress(NamedTuple):
+class ReplayProgress(NamedTuple):
     """The progress of a replay.
 
     ``selected`` is always the sum of ``delivered``, ``failed``, ``skipped``, ``under_way`` and ``to_go``.
@@ -63,14 +63,16 @@ class Progress(NamedTuple):
     def ended(self) -> int:
         return self.delivered + self.failed
 
-    def since(self, released: int, delivered: int, failed: int) -> Progress:
+    def since(self, released: int, delivered: int, failed: int) -> ReplayProgress:
         """Return a replay's progress since an earlier point, by subtracting the given counts."""
         return self._replace(
             released=self.released - released, delivered=self.delivered - delivered, failed=self.failed - failed
         )
 
 
-def may_go(progress: Progress, lately: Progress, canary: int, rate: Rate, unstarted: int, watched: int = 0) -> int:
+def may_go(
+    progress: ReplayProgress, lately: ReplayProgress, canary: int, rate: Rate, unstarted: int, watched: int = 0
+) -> int:
     """Return how many more deliveries may be released now, before applying the rate limit.
 
     ``lately`` is the progress since the replay last started or resumed. Its first ``canary`` deliveries must finish
@@ -88,7 +90,7 @@ def may_go(progress: Progress, lately: Progress, canary: int, rate: Rate, unstar
     return max(0, min(most, ahead, progress.to_go))
 
 
-def fails_too_often(lately: Progress, canary: int, halt_percent: int, watched: int = 0) -> bool:
+def fails_too_often(lately: ReplayProgress, canary: int, halt_percent: int, watched: int = 0) -> bool:
     """Return whether more than ``halt_percent`` of the finished deliveries failed since the last start or resume.
 
     A watched message fails at once but succeeds only when its watch ends, so ``watched`` is added to the total.

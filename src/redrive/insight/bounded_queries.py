@@ -10,17 +10,17 @@ from typing import Any, Final, Protocol, TypeVar
 
 from redrive.access import lookup
 from redrive.domain.actor import sees_all
-from redrive.domain.delivery import Disposition, Hold
+from redrive.domain.delivery import Disposition, HoldReason
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries import search, timeline
 from redrive.ledger.queries.error_groups import error_groups
-from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
+from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.queries.search import Page
 from redrive.ledger.records import Count, DeadLetterView, DeliveryView, ErrorGroup
 from redrive.ledger.statements import ledger_now
 from redrive.ledger.stats import in_doubt as doubts
 from redrive.ledger.stats import load
-from redrive.ledger.stats.load import What
+from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
 
@@ -31,10 +31,10 @@ _MAX_COUNT: Final = 10_000
 _EFFECT_BATCH: Final = 200
 """Batch size for checking whether deliveries may have taken effect. Batches are checked until the page is full."""
 _LIVE: Final = {
-    "due": (What.DUE, What.SOLO),
-    "waiting": (What.DUE, What.SOLO, What.LATER, What.HELD, What.DISABLED),
-    "held": (What.HELD, What.DISABLED),
-    "running": (What.RUNNING, What.LOST),
+    "due": (WaitCondition.DUE, WaitCondition.SOLO),
+    "waiting": (WaitCondition.DUE, WaitCondition.SOLO, WaitCondition.LATER, WaitCondition.HELD, WaitCondition.DISABLED),
+    "held": (WaitCondition.HELD, WaitCondition.DISABLED),
+    "running": (WaitCondition.RUNNING, WaitCondition.LOST),
 }
 _IN_DOUBT: Final = DeliveryFilter(dispositions=(Disposition.WAITING,), ambiguous=True)
 """The filter that is served from the retry queues. Its matches are old and rare, so a newest-first scan is slow."""
@@ -59,7 +59,7 @@ def _waiting_with_unknown_outcome(
     chosen = doubts.flows(tx, tenant=filters.tenant, destination=filters.destination, handler=filters.handler)
     if chosen is None:
         return None
-    tried, more = doubts.tried(tx, chosen, None if filters.held is None else Hold.DESTINATION_DISABLED)
+    tried, more = doubts.tried(tx, chosen, None if filters.held is None else HoldReason.DESTINATION_DISABLED)
     before, found = None if after is None else timeline.find(tx, after), list[int]()
     tried = sorted((seq for seq in tried if before is None or seq < before), reverse=True)
     for first in range(0, len(tried), _EFFECT_BATCH):
@@ -72,7 +72,7 @@ def _waiting_with_unknown_outcome(
     return Page(items, items[-1].id if more or len(found) > limit else None)
 
 
-class Glance:
+class BoundedQueries:
     """Searches and counts of deliveries and dead letters that limit how much they scan, to respond quickly.
 
     For an actor with unrestricted access, a method blocks for at most 0.1 s plus one statement.
@@ -97,7 +97,7 @@ class Glance:
             lambda tx, at, rest: search.glance_deliveries(tx, filters, at, rest, _CHUNK_ROWS), after, limit
         )
 
-    def dead(self, filters: DeadFilter, *, after: str | None, limit: int) -> Page[DeadLetterView]:
+    def dead_letters(self, filters: DeadLetterFilter, *, after: str | None, limit: int) -> Page[DeadLetterView]:
         """List matching open dead letters, newest first. Continue from ``Page.next``, even if the page is short."""
         filters = self._in_scope(filters)
         if not self._in_parts:
@@ -106,12 +106,12 @@ class Glance:
             lambda tx, at, rest: search.glance_dead(tx, filters, at, rest, _CHUNK_ROWS), after, limit
         )
 
-    def count(self, filters: DeadFilter) -> Count:
+    def count(self, filters: DeadLetterFilter) -> Count:
         """Count matching dead letters, up to 10,000."""
         filters = self._in_scope(filters)
         return self._ledger.read_sync(lambda tx: search.glance_count(tx, filters, _MAX_COUNT))
 
-    def errors(self, filters: DeadFilter) -> tuple[list[ErrorGroup], bool]:
+    def errors(self, filters: DeadLetterFilter) -> tuple[list[ErrorGroup], bool]:
         """Group the newest matching dead letters by error. Also return whether older matches may exist."""
         filters = self._in_scope(filters)
         groups = self._ledger.read_sync(lambda tx: error_groups(tx, filters, _MAX_COUNT))
@@ -124,7 +124,7 @@ class Glance:
         """
         return self._ledger.read_sync(lambda tx: registry.recognised(tx, destination, since))
 
-    def doubted_since(self, destination: str) -> int:
+    def oldest_ambiguous_at(self, destination: str) -> int:
         """Return when the oldest waiting delivery that may have taken effect was accepted, or 0 if none exists."""
 
         def query(tx: Tx) -> int:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import Final
 
-from redrive.domain.fairness import Bound
+from redrive.domain.fairness import Bottleneck
 from redrive.ledger.records import span
 from redrive.ledger.stats.load import Load
 
@@ -22,15 +22,15 @@ def rate_text(per_second: float) -> str:
 
 def ceiling(load: Load) -> str:
     """Describe maximum throughput and its bottleneck: ``capacity is 5/s (rate limit of tenant acme)``."""
-    if load.bound == Bound.NO_WORKER:
+    if load.bound == Bottleneck.NO_WORKER:
         return "capacity is zero (no running worker has the handler)"
     if load.per_second is None:
         return "capacity is not known yet (no recent attempts)"
     most = f"capacity is {rate_text(load.per_second)}"
     each = "" if load.attempt_us is None else f", {span(load.attempt_us)} per attempt"
-    if load.bound == Bound.RATE:
+    if load.bound == Bottleneck.RATE:
         return f"{most} ({'rate limit' if load.rate_of == load.whose else f'rate limit of {load.rate_of}'})"
-    if load.bound == Bound.CONCURRENCY:
+    if load.bound == Bottleneck.CONCURRENCY:
         whose = "" if load.concurrency_of == load.whose else f" for {load.concurrency_of}"
         return f"{most} (max concurrency {load.concurrency}{whose}{each})"
     return f"{most} ({load.slots:,} slots{each})"
@@ -62,9 +62,9 @@ def remedies(load: Load) -> tuple[str, str, str]:
     """Return three remedies for overload: limit queue depth, add capacity, allow longer waits."""
     places = math.ceil(load.offered_per_second * (load.attempt_us or 0) / 1e6 * _HEADROOM)
     more = f"redrive worker --slots {max(1, places - load.slots)}"
-    if load.bound == Bound.RATE:
+    if load.bound == Bottleneck.RATE:
         more = f"redrive limit set {load.permit_at} --rate {_suggested_rate(load.offered_per_second)}"
-    elif load.bound == Bound.CONCURRENCY:
+    elif load.bound == Bottleneck.CONCURRENCY:
         more = f"redrive limit set {load.permit_at} --concurrency {max(places, (load.concurrency or 0) + 1)}"
     return (
         f"limit the queue depth (redrive limit set {load.admit_at} --max-waiting {max(1, load.waiting.count)})",

@@ -20,7 +20,7 @@ _CHART_RANGES_US: Final = tuple(MINUTE * minutes for minutes in (6, 36, 180, 1_4
 """Preferred chart ranges. With 36 buckets, each bucket is 10 s, 1 min, 5 min or 40 min."""
 
 
-class Ended(NamedTuple):
+class FinishedAttempt(NamedTuple):
     """A finished attempt: one row of the ``overview_attempts`` query."""
 
     at: int
@@ -32,7 +32,7 @@ class Ended(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Answers(Record):
+class ResponseSummary(Record):
     """A summary of a destination's recent attempts."""
 
     looked: int
@@ -52,7 +52,7 @@ class Answers(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Slice(Record):
+class TimeBucket(Record):
     """Attempt outcomes in one time bucket."""
 
     at: int
@@ -65,20 +65,20 @@ class Slice(Record):
     """95th percentile of attempt duration, in microseconds."""
 
 
-def ended(tx: Tx, destination: str, deliveries: int, since: int) -> list[Ended]:
+def ended(tx: Tx, destination: str, deliveries: int, since: int) -> list[FinishedAttempt]:
     """Return the attempts of a destination's newest and most recently replayed deliveries, ordered by end time."""
     rows = tx.rows(sql("overview_attempts"), (destination, deliveries, since))
-    return sorted(map(Ended._make, rows), key=lambda one: one.at)
+    return sorted(map(FinishedAttempt._make, rows), key=lambda one: one.at)
 
 
-def answers(attempts: Sequence[Ended]) -> Answers:
+def answers(attempts: Sequence[FinishedAttempt]) -> ResponseSummary:
     """Summarize attempts, which must be ordered by end time."""
     last = next((index for index in range(len(attempts) - 1, -1, -1) if attempts[index].outcome in SUCCESS), None)
     failed = attempts if last is None else attempts[last + 1 :]
     enough = len(failed) >= IN_A_ROW or (last is None and len(failed) > 1)
     most = Counter((one.category, one.status) for one in failed).most_common(1)
     category, status = most[0][0] if most else (None, None)
-    return Answers(
+    return ResponseSummary(
         looked=len(attempts),
         succeeded_at=None if last is None else attempts[last].at,
         failing_since_at=failed[0].at if enough else None,
@@ -90,7 +90,7 @@ def answers(attempts: Sequence[Ended]) -> Answers:
     )
 
 
-def drawn(attempts: Sequence[Ended], now: int, failing_since_at: int | None, most_us: int) -> int:
+def drawn(attempts: Sequence[FinishedAttempt], now: int, failing_since_at: int | None, most_us: int) -> int:
     """Choose the shortest chart range, in microseconds, that covers the attempts or the start of the failures."""
     first = attempts[0].at if attempts else now - most_us
     if failing_since_at is not None:
@@ -98,21 +98,21 @@ def drawn(attempts: Sequence[Ended], now: int, failing_since_at: int | None, mos
     return min(next((one for one in _CHART_RANGES_US if one >= now - first), most_us), most_us)
 
 
-def slices(attempts: Sequence[Ended], since: int, until: int, count: int) -> tuple[Slice, ...]:
+def slices(attempts: Sequence[FinishedAttempt], since: int, until: int, count: int) -> tuple[TimeBucket, ...]:
     """Group attempts into ``count`` equal buckets between ``since`` and ``until``."""
     width = max(1, -(-(until - since) // count))
-    parts: list[list[Ended]] = [[] for _ in range(count)]
+    parts: list[list[FinishedAttempt]] = [[] for _ in range(count)]
     for one in attempts:
         if since <= one.at:
             parts[min((one.at - since) // width, count - 1)].append(one)
     return tuple(_slice(since + index * width, part) for index, part in enumerate(parts))
 
 
-def _slice(at: int, part: Sequence[Ended]) -> Slice:
+def _slice(at: int, part: Sequence[FinishedAttempt]) -> TimeBucket:
     good = sum(one.outcome in SUCCESS for one in part)
     unsure = sum(one.outcome == OutcomeKind.UNKNOWN for one in part)
     took = sorted(one.duration_us for one in part)
-    return Slice(
+    return TimeBucket(
         at=at,
         succeeded=good,
         failed=len(part) - good - unsure,

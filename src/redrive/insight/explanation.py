@@ -6,12 +6,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, Verdict
+from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import Category
 from redrive.domain.text import plural
-from redrive.insight.reasons import Reason, of_delivery
-from redrive.ledger.limits.gate_names import Names
+from redrive.insight.reasons import StateReason, of_delivery
+from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED, IMPORTED, effect_of
 from redrive.ledger.records import AttemptView, DeadLetterView, DeliveryView, PauseView, Record, TimelineEntry
@@ -83,7 +83,7 @@ class Explanation(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Known:
+class ExplanationInput:
     """The data needed to explain one delivery."""
 
     view: DeliveryView
@@ -96,7 +96,7 @@ class Known:
     """Whether a running worker has the handler, if known. Superseded by ``reasons``."""
     paused: Sequence[PauseView] = ()
     """The pauses that apply to the delivery. Superseded by ``reasons``."""
-    reasons: Sequence[Reason] = ()
+    reasons: Sequence[StateReason] = ()
     """The reasons that an unfinished delivery is in its state, most important first."""
 
     @property
@@ -115,19 +115,22 @@ class Known:
         return self.names.get(view.destination, view.destination) or f"handler {view.handler}"
 
 
-def load(tx: Tx, now: int, seq: int, *, sees_all: bool = True) -> Known:
-    """Read the data needed to explain a delivery. Unless ``sees_all``, omit reasons that reveal other tenants' work."""
-    view, reasons = of_delivery(tx, now, seq, Names(tx))
+def load(tx: Tx, now: int, seq: int, *, sees_all: bool = True) -> ExplanationInput:
+    """Read the data needed to explain a delivery.
+
+    Unless ``is_unrestricted``, omit reasons that reveal other tenants' work.
+    """
+    view, reasons = of_delivery(tx, now, seq, ScopeFormatter(tx))
     if not sees_all:
         reasons = [one for one in reasons if one.code not in _OF_OTHERS]
         reasons = [replace(one, text="") if one.code in _SHARED else one for one in reasons]
     found = [] if runs_user_code(view.handler) else tx.rows(sql("why_destination"), (view.destination,))
     names = {view.destination: found[0][1]} if found else {}
     entries = timeline.timeline(tx, seq, counted=sees_all)
-    return Known(view, timeline.attempts(tx, seq), entries, names, now, reasons=reasons)
+    return ExplanationInput(view, timeline.attempts(tx, seq), entries, names, now, reasons=reasons)
 
 
-def describe(known: Known) -> Explanation:
+def describe(known: ExplanationInput) -> Explanation:
     """Explain a delivery's state."""
     by_state = {"waiting": _waiting, "leased": _leased, "dead": _dead, "cancelled": _cancelled}
     return by_state.get(known.view.disposition, _delivered)(known)
@@ -166,7 +169,7 @@ def _at(us: int, now: int) -> str:
     return f"at {utc(us)} ({ago(us, now)})"
 
 
-def _last(known: Known) -> str:
+def _last(known: ExplanationInput) -> str:
     """Return ``, last http_503 from orders at ...``, or an empty string if no attempt has finished."""
     last = known.last
     if last is None:
@@ -180,10 +183,10 @@ def _attempts_used(view: DeliveryView) -> str:
     return f"{view.attempt} of {plural(view.max_attempts, 'attempt')}{run}"
 
 
-def _effect(known: Known) -> str:
+def _effect(known: ExplanationInput) -> str:
     """Describe whether a delivery may have taken effect, and what to check before repeating it."""
     webhook = not runs_user_code(known.view.handler)
-    if known.view.effect == Verdict.APPLIED:
+    if known.view.effect == EffectVerdict.APPLIED:
         return f"{_confirmation(known, webhook)}: do not {'send' if webhook else 'run'} it again"
     if known.latest(IMPORTED):
         return "the queue's consumer may have processed it: check that first"
@@ -204,7 +207,7 @@ def _effect(known: Known) -> str:
     return f"no attempt can have taken effect, according to handler {known.view.handler}"
 
 
-def _confirmation(known: Known, webhook: bool) -> str:
+def _confirmation(known: ExplanationInput, webhook: bool) -> str:
     """Name who confirmed that a delivery took effect: an operator, the receiver or the handler."""
     entry = known.latest("evidence_delivered", "evidence_no_op") or known.latest(CONFIRMED)
     if entry is not None and entry.kind == CONFIRMED:
@@ -213,9 +216,9 @@ def _confirmation(known: Known, webhook: bool) -> str:
     return source if entry is None else f"{source} late, {_at(entry.at, known.now)}"
 
 
-def _waiting(known: Known) -> Explanation:
+def _waiting(known: ExplanationInput) -> Explanation:
     view, last = known.view, known.last
-    main = known.reasons[0] if known.reasons else Reason("turn", "")
+    main = known.reasons[0] if known.reasons else StateReason("turn", "")
     label = "held" if view.hold else "paused" if any(one.code == "paused" for one in known.reasons) else "waiting"
     progress = "postponed without using an attempt" if last else "not attempted yet"
     state = f"{label}: {f'{_attempts_used(view)} failed' if view.attempt else progress}{_last(known)}"
@@ -238,14 +241,14 @@ def _waiting(known: Known) -> Explanation:
     return Explanation(main.code, main.since_at, summary, state, "; ".join(steps), _effect(known), command)
 
 
-def _leased(known: Known) -> Explanation:
+def _leased(known: ExplanationInput) -> Explanation:
     view, since = known.view, known.view.started_at or known.now
-    main = known.reasons[0] if known.reasons else Reason("running", "the worker will record the outcome")
+    main = known.reasons[0] if known.reasons else StateReason("running", "the worker will record the outcome")
     summary = f"Attempt {view.attempt} of {view.max_attempts} has been running since {utc(since)}"
     return Explanation(main.code, since, summary, f"running: {_attempts_used(view)}", main.text, _effect(known))
 
 
-def _dead(known: Known) -> Explanation:
+def _dead(known: ExplanationInput) -> Explanation:
     view, last, letter = known.view, known.last, known.latest("dead_letter")
     facts, since = (letter.facts, letter.at) if letter else ({}, known.now)
     cause = facts.get("cause", "dead")
@@ -258,7 +261,7 @@ def _dead(known: Known) -> Explanation:
         state += f", {facts['category']}"
     if facts.get("destination_disabled"):
         state += f"; a 410 Gone response disabled destination {known.target}"
-    if view.effect == Verdict.APPLIED:
+    if view.effect == EffectVerdict.APPLIED:
         why = f"although {known.target} processed it" if view.destination else "although it took effect"
     elif last is not None and last.error and view.ambiguity != Ambiguity.NO_RESPONSE:
         why = f"because handler {view.handler} raised {last.error}"
@@ -270,12 +273,12 @@ def _dead(known: Known) -> Explanation:
     return Explanation("dead", since, f"Dead-lettered at {utc(since)}, {why}", state, step, _effect(known), command)
 
 
-def _dead_step(known: Known, *, discarded: bool) -> tuple[str, str | None]:
+def _dead_step(known: ExplanationInput, *, discarded: bool) -> tuple[str, str | None]:
     """Return a dead letter's next step and the command for it."""
     view, latest = known.view, known.entries[-1]
     if discarded and (closed := known.latest(CONFIRMED, "discarded", "corrected")):
         return f"it cannot be replayed: {closed.text}", None
-    if view.effect == Verdict.APPLIED:
+    if view.effect == EffectVerdict.APPLIED:
         return "close the dead letter", f"redrive dead discard {view.id} --resolved applied"
     if latest.kind == "withdrawn":  # The replay that withdrew it may still be resumed.
         return f"not attempted again ({latest.facts['reason']}); check the replay", f"redrive why {view.id}"
@@ -284,7 +287,7 @@ def _dead_step(known: Known, *, discarded: bool) -> tuple[str, str | None]:
     return f"no automatic retries remain; {first}, then replay it", f"redrive replay {view.id}{settled}"
 
 
-def _delivered(known: Known) -> Explanation:
+def _delivered(known: ExplanationInput) -> Explanation:
     view = known.view
     last = next((one for one in reversed(known.attempts) if one.outcome in ("delivered", "no_op")), None)
     since = known.entries[-1].at if last is None else last.ended_at
@@ -298,7 +301,7 @@ def _delivered(known: Known) -> Explanation:
     return Explanation(view.disposition, since, summary, state, "no action needed", _effect(known))
 
 
-def _cancelled(known: Known) -> Explanation:
+def _cancelled(known: ExplanationInput) -> Explanation:
     state, since = "cancelled", None
     if end := known.latest("cancelled", "cancel_requested"):
         actor, why, since = end.facts.get("actor"), end.facts.get("reason"), end.at

@@ -17,7 +17,7 @@ _MAX_SCRAPES: Final = 8
 """Maximum number of running and queued scrapes."""
 
 
-class Scrapes:
+class ScrapeQueue:
     """Serializes calls to ``render`` behind a short queue.
 
     Responds with 503 and an explanation if the queue is full or the ledger is slow or unavailable.
@@ -46,7 +46,7 @@ class Scrapes:
 
 
 class Exporter(ThreadingHTTPServer):
-    """An HTTP server that serves the output of ``render`` at ``GET /metrics``. See :class:`Scrapes`."""
+    """An HTTP server that serves the output of ``render`` at ``GET /metrics``. See :class:`ScrapeQueue`."""
 
     daemon_threads = True
 
@@ -55,15 +55,15 @@ class Exporter(ThreadingHTTPServer):
             import socket
 
             self.address_family = socket.AF_INET6
-        self._scrapes = Scrapes(render)
-        super().__init__((host, port), _Handler)
+        self._scrapes = ScrapeQueue(render)
+        super().__init__((host, port), _MetricsHandler)
 
     def render(self) -> tuple[int, str]:
         """Run one scrape and return its HTTP status and body."""
         return self._scrapes.answer()
 
 
-class _Handler(BaseHTTPRequestHandler):
+class _MetricsHandler(BaseHTTPRequestHandler):
     server: Exporter
     timeout = _TIMEOUT_S
 

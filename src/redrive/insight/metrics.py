@@ -14,13 +14,13 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, Protocol
 
 from redrive import __version__
-from redrive.domain.metrics import ATTEMPT_S, COMPLETION_S, SUM, Counted, SweepBacklog, bucket_names
-from redrive.domain.release import State
+from redrive.domain.metrics import ATTEMPT_S, COMPLETION_S, SUM, SweepBacklog, WorkerCounter, bucket_names
+from redrive.domain.release import ReplayState
 from redrive.ledger.base import Ledger
 from redrive.ledger.stats import gauges
 from redrive.ledger.stats.gauges import Gauges
 from redrive.ledger.tables import counters
-from redrive.ledger.tables.counters import Total
+from redrive.ledger.tables.counters import CounterRow
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 Labels = Mapping[str, str]
@@ -52,7 +52,7 @@ def exposition(
     """Render all metrics. Blocks for a few ledger queries, whose cost does not grow with the ledger."""
     begun = time.perf_counter()
     found, totals = ledger.read_sync(lambda tx: (gauges.read(tx, ledger.estimate()), counters.totals(tx)))
-    page = _Page()
+    page = _ExpositionBuilder()
     _live(page, found)
     _stopped(page, found)
     _releases(page, found)
@@ -63,7 +63,7 @@ def exposition(
     return page.text()
 
 
-class _Page:
+class _ExpositionBuilder:
     """A builder for the Prometheus text format."""
 
     def __init__(self) -> None:
@@ -104,7 +104,7 @@ class _Page:
         self._lines.append(f"{name}{{{inside}}} {value!r}" if inside else f"{name} {value!r}")
 
 
-def _live(page: _Page, found: Gauges) -> None:
+def _live(page: _ExpositionBuilder, found: Gauges) -> None:
     due = found.due
     build = {"version": __version__, "environment": found.environment, "schema": str(found.schema_version)}
     page.gauge("redrive_build_info", "Exporter version, ledger environment and schema version", [(build, 1)])
@@ -144,7 +144,7 @@ def _live(page: _Page, found: Gauges) -> None:
     )
 
 
-def _stopped(page: _Page, found: Gauges) -> None:
+def _stopped(page: _ExpositionBuilder, found: Gauges) -> None:
     page.gauge(
         "redrive_destination_paused",
         "Destinations that an operator paused, or that are disabled",
@@ -157,7 +157,7 @@ def _stopped(page: _Page, found: Gauges) -> None:
     )
 
 
-def _releases(page: _Page, found: Gauges) -> None:
+def _releases(page: _ExpositionBuilder, found: Gauges) -> None:
     items = Counter({"to_go": 0, "under_way": 0, "delivered": 0, "failed": 0, "skipped": 0})
     states = Counter({"releasing": 0, "halted": 0})
     for release in found.releases:
@@ -177,11 +177,11 @@ def _releases(page: _Page, found: Gauges) -> None:
     page.gauge(
         "redrive_release_items", "Deliveries in active replays by state", [({"state": k}, n) for k, n in items.items()]
     )
-    rate = sum(release.per_second for release in found.releases if release.state is State.RELEASING)
+    rate = sum(release.per_second for release in found.releases if release.state is ReplayState.RELEASING)
     page.gauge("redrive_release_rate_limit", "Combined rate limit of running replays, in deliveries per second", rate)
 
 
-def _sweeps(page: _Page, backlogs: Mapping[str, SweepBacklog | None]) -> None:
+def _sweeps(page: _ExpositionBuilder, backlogs: Mapping[str, SweepBacklog | None]) -> None:
     known = [({"policy": policy}, backlog) for policy, backlog in backlogs.items() if backlog is not None]
     page.gauge(
         "redrive_sweep_metrics_up",
@@ -200,7 +200,7 @@ def _sweeps(page: _Page, backlogs: Mapping[str, SweepBacklog | None]) -> None:
     )
 
 
-def _queues(page: _Page, queues: Sequence[QueueGauges]) -> None:
+def _queues(page: _ExpositionBuilder, queues: Sequence[QueueGauges]) -> None:
     if not queues:
         return
     page.gauge(
@@ -225,8 +225,8 @@ def _queues(page: _Page, queues: Sequence[QueueGauges]) -> None:
     )
 
 
-def _counted(page: _Page, found: Gauges, totals: Iterable[Total]) -> None:
-    counted: dict[str, list[Total]] = {what: [] for what in Counted}
+def _counted(page: _ExpositionBuilder, found: Gauges, totals: Iterable[CounterRow]) -> None:
+    counted: dict[str, list[CounterRow]] = {what: [] for what in WorkerCounter}
     for total in totals:
         counted.setdefault(total.counted, []).append(total)
     page.counter(
@@ -239,35 +239,35 @@ def _counted(page: _Page, found: Gauges, totals: Iterable[Total]) -> None:
         "Finished attempts by outcome",
         [
             ({**_labels(one), **dict(zip(("outcome", "category"), one.detail.split(), strict=True))}, one.total)
-            for one in counted[Counted.ATTEMPTS]
+            for one in counted[WorkerCounter.ATTEMPTS]
         ],
     )
     page.counter(
         "redrive_receiver_duplicates_total",
         "Attempts that the receiver reported as duplicates",
-        [(_labels(one), one.total) for one in counted[Counted.RECEIVER_DUPLICATES]],
+        [(_labels(one), one.total) for one in counted[WorkerCounter.RECEIVER_DUPLICATES]],
     )
     page.counter(
         "redrive_dead_letters_total", "Dead letters created, including those since replayed or discarded", found.deaths
     )
-    expired = sum(one.total for one in counted[Counted.LEASES_EXPIRED])
+    expired = sum(one.total for one in counted[WorkerCounter.LEASES_EXPIRED])
     page.counter("redrive_leases_expired_total", "Attempts whose worker was lost", expired)
     page.histogram(
-        "redrive_attempt_duration_seconds", "Duration of attempts", ATTEMPT_S, _series(counted[Counted.DURATION])
+        "redrive_attempt_duration_seconds", "Duration of attempts", ATTEMPT_S, _series(counted[WorkerCounter.DURATION])
     )
     page.histogram(
         "redrive_delivery_completion_seconds",
         "Time from when a delivery was due or replayed until it succeeded",
         COMPLETION_S,
-        [({"handler": labels["handler"]}, counts) for labels, counts in _series(counted[Counted.COMPLETION])],
+        [({"handler": labels["handler"]}, counts) for labels, counts in _series(counted[WorkerCounter.COMPLETION])],
     )
 
 
-def _labels(total: Total) -> dict[str, str]:
+def _labels(total: CounterRow) -> dict[str, str]:
     return {"handler": total.handler, "tenant": total.tenant, "destination": total.destination}
 
 
-def _series(totals: Iterable[Total]) -> list[tuple[Labels, Mapping[str, int]]]:
+def _series(totals: Iterable[CounterRow]) -> list[tuple[Labels, Mapping[str, int]]]:
     """Group histogram buckets by handler, tenant and destination."""
     found: dict[tuple[str, ...], dict[str, int]] = {}
     for one in totals:

@@ -13,21 +13,21 @@ from typing import Final
 from redrive.domain.gates import Breaker, GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.ports import LIVE_US
-from redrive.domain.release import State
+from redrive.domain.release import ReplayState
 from redrive.insight import destination_health as answered
-from redrive.insight.destination_health import Answers, Slice
-from redrive.insight.situation import Cause, Does, Situation, Standing
+from redrive.insight.destination_health import ResponseSummary, TimeBucket
+from redrive.insight.situation import DestinationSummary, HealthLevel, OverallStatus, SystemSummary
 from redrive.insight.stuck import LONG_US, stuck, unserved
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gates, pauses
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.limits.pauses import gate_of
 from redrive.ledger.queries import search
-from redrive.ledger.queries.filters import DeadFilter
-from redrive.ledger.records import NONE, Count, DeadCount, PauseView
+from redrive.ledger.queries.filters import DeadLetterFilter
+from redrive.ledger.records import NONE, Count, DeadLetterCount, PauseView
 from redrive.ledger.statements import ledger_now, sql, steady
 from redrive.ledger.stats import fleet, load
-from redrive.ledger.stats.load import What
+from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tables import redrives
 from redrive.ledger.tables.destinations import DestinationRow
@@ -56,21 +56,21 @@ class Overview:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
-    def situation(self, window_us: int, *, tenant: str | None = None) -> Situation:
+    def situation(self, window_us: int, *, tenant: str | None = None) -> SystemSummary:
         """Return the status of all work or of one tenant, with dead letters of the last ``window_us`` microseconds."""
         estimate = self._ledger.estimate()
 
-        def query(tx: Tx) -> Situation:
+        def query(tx: Tx) -> SystemSummary:
             now = ledger_now(tx, estimate)
             return _Snapshot(tx, now, tenant, now - window_us).situation()
 
         return self._ledger.read_sync(query)
 
-    def destinations(self, *, tenant: str | None = None, only: str | None = None) -> tuple[Standing, ...]:
+    def destinations(self, *, tenant: str | None = None, only: str | None = None) -> tuple[DestinationSummary, ...]:
         """Return the health and open dead-letter counts of every destination (or of ``only``), worst first."""
         estimate = self._ledger.estimate()
 
-        def query(tx: Tx) -> tuple[Standing, ...]:
+        def query(tx: Tx) -> tuple[DestinationSummary, ...]:
             look = _Snapshot(tx, ledger_now(tx, estimate), tenant, _ALL_TIME, only)
             wanted = look.known if only is None else [only]
             return tuple(look.standings(wanted))
@@ -84,14 +84,14 @@ class Overview:
 
     def history(
         self, destination: str, window_us: int, count: int = 36, *, failing_since_at: int | None = None
-    ) -> tuple[Answers, tuple[Slice, ...]]:
+    ) -> tuple[ResponseSummary, tuple[TimeBucket, ...]]:
         """Summarize a destination's attempts in the last ``window_us`` microseconds.
 
         Also returns ``count`` chart buckets, which cover the most recent, relevant part of the window.
         """
         estimate = self._ledger.estimate()
 
-        def query(tx: Tx) -> tuple[Answers, tuple[Slice, ...]]:
+        def query(tx: Tx) -> tuple[ResponseSummary, tuple[TimeBucket, ...]]:
             now = ledger_now(tx, estimate)
             steady(tx)
             attempts = answered.ended(tx, destination, _HISTORY, now - window_us)
@@ -100,7 +100,7 @@ class Overview:
 
         return self._ledger.read_sync(query)
 
-    def went_out(self, redrive: int, reached: int) -> tuple[int, list[tuple[int, bool]]]:
+    def replay_history(self, redrive: int, reached: int) -> tuple[int, list[tuple[int, bool]]]:
         """Return the recent sending history of a replay.
 
         Args:
@@ -131,7 +131,7 @@ class _Snapshot:
         steady(tx)
         self.dead: dict[str, dict[str, int]] = {}
         self.newest: dict[str, int] = {}
-        self.chosen = DeadFilter(tenant=tenant, destination=only, since=since or None)
+        self.chosen = DeadLetterFilter(tenant=tenant, destination=only, since=since or None)
         for one in search.count_dead(tx, self.chosen):
             by_category = self.dead.setdefault(one.destination, {})
             by_category[one.category] = by_category.get(one.category, 0) + one.count
@@ -148,7 +148,7 @@ class _Snapshot:
         found: dict[str, tuple[int, int]] = {}
         more = False
         for one, live in load.live_by_destination(self.tx, self.now, tenant).items():
-            runs = sum(live[what].count.count for what in (What.RUNNING, What.LOST) if what in live)
+            runs = sum(live[what].count.count for what in (WaitCondition.RUNNING, WaitCondition.LOST) if what in live)
             found[one] = (sum(some.count.count for some in live.values()) - runs, runs)
             more |= any(some.count.more for some in live.values())
         return found, more
@@ -158,7 +158,7 @@ class _Snapshot:
         """Destinations that are registered or have dead or unfinished deliveries."""
         return {one for one, row in self.rows.items() if not row.removed} | self.dead.keys() | self.live.keys()
 
-    def situation(self) -> Situation:
+    def situation(self) -> SystemSummary:
         known = self.standings(self.known)
         shown = [one for one in known if one.does or one.total]
         lately = [one.answers.succeeded_at for one in known if one.answers and one.answers.succeeded_at]
@@ -169,10 +169,10 @@ class _Snapshot:
         due, kept_back, oldest, running, accepted, unserved = self._work(overall)
         # Finding a stuck delivery scans unfinished deliveries again, so do it only if one can exist.
         long = due.count > 0 and (kept_back or (oldest or 0) >= LONG_US)
-        found = Situation(
+        found = SystemSummary(
             now_at=self.now,
             since_at=self.since,
-            cause=Cause.FINE,
+            cause=OverallStatus.FINE,
             due=due,
             oldest_due_us=oldest,
             startable=None if overall is None else overall.startable,
@@ -197,7 +197,7 @@ class _Snapshot:
 
     def _replay_running(self) -> bool:
         """Return whether a replay is running. With a tenant, only replays limited to that tenant count."""
-        going = [one for one, state in self.tx.rows(sql("redrive_live")) if state == State.RELEASING]
+        going = [one for one, state in self.tx.rows(sql("redrive_live")) if state == ReplayState.RELEASING]
         whose = (set(redrives.found(self.tx, one).shown.get("tenants", ())) for one in going)
         return any(self.tenant is None or tenants == {self.tenant} for tenants in whose)
 
@@ -233,14 +233,14 @@ class _Snapshot:
                 unserved(self.tx, self.now),
             )
         found = load.live(self.tx, self.now, tenant=self.tenant)
-        due = [found[what] for what in (What.DUE, What.SOLO) if what in found]
-        running = found[What.RUNNING].count if What.RUNNING in found else NONE
+        due = [found[what] for what in (WaitCondition.DUE, WaitCondition.SOLO) if what in found]
+        running = found[WaitCondition.RUNNING].count if WaitCondition.RUNNING in found else NONE
         count = Count(sum(some.count.count for some in due), any(some.count.more for some in due))
         oldest = min((some.at for some in due), default=None)
         accepted = bool(self.tx.rows(sql("why_known"), (self.tenant,))[0][1])
         return count, False, None if oldest is None else self.now - oldest, running, accepted, ()
 
-    def standings(self, wanted: Iterable[str]) -> list[Standing]:
+    def standings(self, wanted: Iterable[str]) -> list[DestinationSummary]:
         """Return the health of the given destinations, worst first."""
         order = sorted(
             wanted, key=lambda one: (-sum(self.dead.get(one, {}).values()), -self.live.get(one, (0,))[0], one)
@@ -258,21 +258,21 @@ class _Snapshot:
         rechecked: set[str] = set()
         while True:
             # Rank failing destinations by affected deliveries, whether or not the circuit breaker has opened yet.
-            found.sort(key=lambda one: (-min(one.does, Does.BREAKER), -one.total - one.waits, one.name))
+            found.sort(key=lambda one: (-min(one.does, HealthLevel.BREAKER), -one.total - one.waits, one.name))
             worst = {one.destination for one in found[:_RECHECKED]} - rechecked
             if not worst:
                 return found
             found = [self._recheck(one) if one.destination in worst else one for one in found]
             rechecked |= worst
 
-    def _recheck(self, one: Standing) -> Standing:
+    def _recheck(self, one: DestinationSummary) -> DestinationSummary:
         """Reassess a failing destination with a larger sample, which includes the first failure and older retries."""
-        if one.does < Does.BREAKER or one.answers is None:
+        if one.does < HealthLevel.BREAKER or one.answers is None:
             return one
         again = self._standing(one.destination, judged=True, deliveries=_HISTORY)
         return replace(again, in_doubt=one.in_doubt, applied=one.applied, error_responses=one.error_responses)
 
-    def _standing(self, destination: str, *, judged: bool, deliveries: int = _SAMPLE) -> Standing:
+    def _standing(self, destination: str, *, judged: bool, deliveries: int = _SAMPLE) -> DestinationSummary:
         row, gate = self.rows.get(destination), self.gates.get(destination)
         # Tenants can share an unregistered destination, so its attempts are hidden from a single tenant.
         asked = judged and (self.tenant is None or row is not None)
@@ -283,7 +283,7 @@ class _Snapshot:
             seen = answered.answers(answered.ended(self.tx, destination, _BACKLOG_SAMPLE, 0))
         tested_at = None if row is None or seen is None else self._recovered_at(destination, seen)
         does, since, until, why = self._health(destination, row, gate, seen, works=tested_at is not None)
-        return Standing(
+        return DestinationSummary(
             destination=destination,
             name=row.name if row is not None else destination,
             tenant=None if row is None else row.tenant,
@@ -301,7 +301,7 @@ class _Snapshot:
             tested_at=tested_at,
         )
 
-    def _recovered_at(self, destination: str, seen: Answers) -> int | None:
+    def _recovered_at(self, destination: str, seen: ResponseSummary) -> int | None:
         """Return the time of the last test, if it succeeded after the last failure and configuration change."""
         if seen.failing_since_at is None or seen.last_failure_at is None:
             return None
@@ -312,50 +312,56 @@ class _Snapshot:
         return None if changed else tested.at
 
     def _health(
-        self, destination: str, row: DestinationRow | None, gate: GateView | None, seen: Answers | None, *, works: bool
-    ) -> tuple[Does, int | None, int | None, str | None]:
+        self,
+        destination: str,
+        row: DestinationRow | None,
+        gate: GateView | None,
+        seen: ResponseSummary | None,
+        *,
+        works: bool,
+    ) -> tuple[HealthLevel, int | None, int | None, str | None]:
         """Return a destination's health state, its start and end times, and its reason.
 
         ``works`` means that a test succeeded. Earlier failures are then ignored, as is an open circuit breaker, which
         the next delivery will close.
         """
         if self.tenant is not None and row is None:  # possibly shared with other tenants, so hide its health
-            return Does.WORKS, None, None, None
+            return HealthLevel.WORKS, None, None, None
         if row is not None and not row.enabled:
-            return Does.DISABLED, row.disabled_at, row.probe_at, row.disabled_why
+            return HealthLevel.DISABLED, row.disabled_at, row.probe_at, row.disabled_why
         for pause in self.pauses:
             if gate_of(pause) == (GateKind.DESTINATION, destination):
-                return Does.PAUSED, pause.paused_at, pause.until_at, f"{pause.actor}: {pause.reason}"
+                return HealthLevel.PAUSED, pause.paused_at, pause.until_at, f"{pause.actor}: {pause.reason}"
         if not works and gate is not None and gate.breaker != Breaker.CLOSED.label:
-            return Does.BREAKER, gate.breaker_since_at, gate.breaker_until_at, None
+            return HealthLevel.BREAKER, gate.breaker_since_at, gate.breaker_until_at, None
         if not works and seen is not None and seen.failing_since_at is not None:
-            return Does.FAILS, seen.failing_since_at, None, None
+            return HealthLevel.FAILS, seen.failing_since_at, None, None
         if gate is not None and gate.blocked_until_at is not None:
-            return Does.BLOCKED, gate.blocked_at, gate.blocked_until_at, gate.blocked_why
-        return Does.WORKS, None, None, None
+            return HealthLevel.BLOCKED, gate.blocked_at, gate.blocked_until_at, gate.blocked_why
+        return HealthLevel.WORKS, None, None, None
 
 
-def _by_destination(counts: Iterable[DeadCount]) -> Counter[str]:
+def _by_destination(counts: Iterable[DeadLetterCount]) -> Counter[str]:
     found = Counter[str]()
     for one in counts:
         found[one.destination] += one.count
     return found
 
 
-def _cause(found: Situation, *, accepted: bool) -> Cause:
+def _cause(found: SystemSummary, *, accepted: bool) -> OverallStatus:
     if not accepted:
-        return Cause.EMPTY
+        return OverallStatus.EMPTY
     if not found.workers and (found.due.count or found.unreleased):
-        return Cause.NO_WORKER
+        return OverallStatus.NO_WORKER
     if found.pause is not None:
-        return Cause.PAUSED
+        return OverallStatus.PAUSED
     if found.unserved and found.workers:
-        return Cause.UNSERVED
+        return OverallStatus.UNSERVED
     worst = found.worst
-    if worst is not None and worst.does >= Does.BREAKER:
-        return Cause.FAILING
-    if worst is not None and worst.does and (worst.waits or (worst.does >= Does.PAUSED and worst.total)):
-        return Cause.KEPT_BACK
+    if worst is not None and worst.does >= HealthLevel.BREAKER:
+        return OverallStatus.FAILING
+    if worst is not None and worst.does and (worst.waits or (worst.does >= HealthLevel.PAUSED and worst.total)):
+        return OverallStatus.KEPT_BACK
     if found.stuck is not None or found.pauses:
-        return Cause.WAITS
-    return Cause.DYING if found.dead else Cause.FINE
+        return OverallStatus.WAITS
+    return OverallStatus.DYING if found.dead else OverallStatus.FINE

@@ -7,12 +7,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from redrive.insight.destination_health import Answers
-from redrive.insight.stuck import Stuck
+from redrive.insight.destination_health import ResponseSummary
+from redrive.insight.stuck import StuckDelivery
 from redrive.ledger.records import NONE, Count, PauseView, Record
 
 
-class Does(enum.IntEnum):
+class HealthLevel(enum.IntEnum):
     """A destination's health, ordered from best to worst."""
 
     WORKS = 0
@@ -39,12 +39,12 @@ class FailingDestination(NamedTuple):
     since_at: int | None
 
 
-def is_incident(destination: str, does: Does, affected: int) -> bool:
+def is_incident(destination: str, does: HealthLevel, affected: int) -> bool:
     """Return whether a named destination is failing and has ``affected`` (waiting or recently dead) deliveries."""
-    return bool(destination and affected) and does >= Does.BREAKER
+    return bool(destination and affected) and does >= HealthLevel.BREAKER
 
 
-class Cause(enum.StrEnum):
+class OverallStatus(enum.StrEnum):
     """The overall status: the most serious condition that applies."""
 
     EMPTY = "empty"
@@ -66,7 +66,7 @@ class Cause(enum.StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Standing(Record):
+class DestinationSummary(Record):
     """A destination's health, backlog and dead-letter counts."""
 
     destination: str
@@ -74,14 +74,14 @@ class Standing(Record):
     name: str
     tenant: str | None
     """None if the destination is not registered."""
-    does: Does
+    does: HealthLevel
     since_at: int | None
     until_at: int | None
     why: str | None
     """The reason that an operator or the engine recorded for the current state."""
     changed_at: int | None
     """Time of the last configuration change."""
-    answers: Answers | None
+    answers: ResponseSummary | None
     waits: int
     running: int
     more: bool
@@ -105,12 +105,12 @@ class Standing(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Situation(Record):
+class SystemSummary(Record):
     """The status of the whole system or of one tenant."""
 
     now_at: int
     since_at: int
-    cause: Cause
+    cause: OverallStatus
     due: Count
     oldest_due_us: int | None
     """Longest wait of a due delivery. The all-tenants view excludes deliveries in blocked limit scopes."""
@@ -123,13 +123,13 @@ class Situation(Record):
     """The global pause, if one is active."""
     unserved: tuple[str, ...]
     """Handlers that no running worker has."""
-    standings: tuple[Standing, ...]
+    standings: tuple[DestinationSummary, ...]
     """Destinations that are unhealthy or have dead letters, worst first."""
     others: int
     """Number of destinations not in ``standings``."""
     pauses: tuple[PauseView, ...] = ()
     """Active pauses of destinations, tenants, handlers and credential scopes."""
-    stuck: Stuck | None = None
+    stuck: StuckDelivery | None = None
     """The oldest due delivery, if it is long overdue."""
     accepted_at: int | None = None
     """When the last delivery was accepted."""
@@ -143,7 +143,7 @@ class Situation(Record):
     """Due deliveries that limits allow to start now. None in the view of one tenant."""
 
     @property
-    def worst(self) -> Standing | None:
+    def worst(self) -> DestinationSummary | None:
         """The least healthy destination."""
         return self.standings[0] if self.standings else None
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from redrive.insight.reasons import Reason, of_delivery
-from redrive.ledger.limits.gate_names import Names
+from redrive.insight.reasons import StateReason, of_delivery
+from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet, load
-from redrive.ledger.stats.load import What
+from redrive.ledger.stats.load import WaitCondition
 from redrive.ledger.tx import Tx
 
 LONG_US: Final = 300_000_000
@@ -18,23 +18,27 @@ LONG_US: Final = 300_000_000
 
 
 @dataclass(frozen=True, slots=True)
-class Stuck(Record):
+class StuckDelivery(Record):
     """The oldest due delivery and the reason that it has not started."""
 
     delivery: str
     since_at: int
-    reason: Reason
+    reason: StateReason
     """The most important reason."""
 
 
-def stuck(tx: Tx, now: int, tenant: str | None = None) -> Stuck | None:
+def stuck(tx: Tx, now: int, tenant: str | None = None) -> StuckDelivery | None:
     """Return the oldest due delivery if it is stuck. In a large backlog, only those expiring first are scanned."""
     found = load.live(tx, now, tenant=tenant)
-    oldest = min((found[what] for what in (What.DUE, What.SOLO) if what in found), key=lambda one: one.at, default=None)
+    oldest = min(
+        (found[what] for what in (WaitCondition.DUE, WaitCondition.SOLO) if what in found),
+        key=lambda one: one.at,
+        default=None,
+    )
     if oldest is None or now - oldest.at < LONG_US:
         return None
-    view, reasons = of_delivery(tx, now, oldest.seq, Names(tx))
-    return Stuck(view.id, oldest.at, reasons[0])
+    view, reasons = of_delivery(tx, now, oldest.seq, ScopeFormatter(tx))
+    return StuckDelivery(view.id, oldest.at, reasons[0])
 
 
 def unserved(tx: Tx, now: int) -> tuple[str, ...]:

@@ -21,47 +21,55 @@ from redrive.errors import InvalidInput, NotFound
 from redrive.insight import capacity, explanation
 from redrive.insight.explanation import Explanation
 from redrive.insight.overview import Overview
-from redrive.insight.reasons import Reason, at, of_delivery, of_gate, parse, planned
+from redrive.insight.reasons import StateReason, at, of_delivery, of_gate, parse, planned
 from redrive.insight.situation import FailingDestination, is_incident
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.credentials import refused, sharing
-from redrive.ledger.limits.gate_names import Names, near
+from redrive.ledger.limits.gate_names import ScopeFormatter, near
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Count, Record
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.stats import fairness as figured
 from redrive.ledger.stats import load
-from redrive.ledger.stats.fairness import Figures
-from redrive.ledger.stats.load import LOOKED, WINDOW_US, Live, Load, Meter, What
+from redrive.ledger.stats.fairness import FleetStatistics
+from redrive.ledger.stats.load import LOOKED, WINDOW_US, Live, Load, LoadMeter, WaitCondition
 from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
 
 MAX_WINDOW_US: Final = 6 * 3_600_000_000
 """Retention period of statistics."""
-_EXPLAIN_ORDER: Final = (What.DUE, What.SOLO, What.DISABLED, What.HELD, What.LOST, What.LATER, What.RUNNING)
+_EXPLAIN_ORDER: Final = (
+    WaitCondition.DUE,
+    WaitCondition.SOLO,
+    WaitCondition.DISABLED,
+    WaitCondition.HELD,
+    WaitCondition.LOST,
+    WaitCondition.LATER,
+    WaitCondition.RUNNING,
+)
 """Order of preference for choosing the delivery to explain."""
 _ALWAYS_REPORTED: Final = ("paused", "blocked", "breaker_open", "breaker_half_open")
 """Limit scope reasons that are reported even if nothing is due."""
 _PROGRESSING: Final = ("in_line", "rate", "concurrency", "solo")
 """Reasons that still allow progress. Drain time is estimated only for these."""
 _CLOSED: Final = ("blocked", "breaker_open", "breaker_half_open")
-"""Reasons that :meth:`Insight.closed` reports."""
+"""Reasons that :meth:`Insight.describe_blocks` reports."""
 _STATES: Final = ("in_line", "solo", "rate", "concurrency", "not_due", "held")
 """Reasons whose text can follow the word "is"."""
 _LABELS: Final = {
-    What.DUE: "due",
-    What.SOLO: "waiting for an isolated process",
-    What.LATER: "scheduled",
-    What.DISABLED: "held for a disabled destination",
-    What.HELD: "held by an operator",
-    What.RUNNING: "running",
-    What.LOST: "with an expired lease",
+    WaitCondition.DUE: "due",
+    WaitCondition.SOLO: "waiting for an isolated process",
+    WaitCondition.LATER: "scheduled",
+    WaitCondition.DISABLED: "held for a disabled destination",
+    WaitCondition.HELD: "held by an operator",
+    WaitCondition.RUNNING: "running",
+    WaitCondition.LOST: "with an expired lease",
 }
 
 
 @dataclass(frozen=True, slots=True)
-class Stands(Record):
+class StateCount(Record):
     """The number of a target's unfinished deliveries in one state, and the earliest due or start time among them."""
 
     state: str
@@ -70,7 +78,7 @@ class Stands(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Because(Record):
+class StatusExplanation(Record):
     """An explanation of a target's current state."""
 
     kind: str
@@ -86,11 +94,11 @@ class Because(Record):
     """The main reason's machine-readable code."""
     since_at: int | None
     until_at: int | None
-    also: tuple[Reason, ...]
+    also: tuple[StateReason, ...]
     """Additional reasons, longest-lasting first."""
     delivery: str | None
     """ID of the delivery being explained. For a group, this is its first waiting delivery."""
-    live: tuple[Stands, ...]
+    live: tuple[StateCount, ...]
     """The target's unfinished deliveries by state. Empty if the target is one delivery."""
     load: Load | None
     """The target's load and maximum throughput, if any of its deliveries are due."""
@@ -116,7 +124,7 @@ class Insight:
         handler: str | None = None,
         credential: str | None = None,
         actor: str = "library",
-    ) -> Because:
+    ) -> StatusExplanation:
         """Explain why a target is not making progress. Without arguments, explain the whole system.
 
         Args:
@@ -137,7 +145,7 @@ class Insight:
             if value is not None:
                 check_label(value, param)
 
-        def query(tx: Tx) -> Because:
+        def query(tx: Tx) -> StatusExplanation:
             now = ledger_now(tx, estimate)
             raw = parse(target) if target is not None and not (destination or handler or credential) else None
             if target is not None and raw is not None:
@@ -177,11 +185,11 @@ class Insight:
         return self._ledger.read_sync(query)
 
     @operation(Role.VIEWER, "view limits")
-    def closed(self, found: Sequence[GateView], now: int, *, actor: str = "library") -> list[str]:
+    def describe_blocks(self, found: Sequence[GateView], now: int, *, actor: str = "library") -> list[str]:
         """Describe the receiver rate limiting and circuit breaker state of each limit scope, as read at ``now``."""
 
         def query(tx: Tx) -> list[str]:
-            names = Names(tx)
+            names = ScopeFormatter(tx)
             told = [
                 [reason.text for reason in of_gate(tx, now, view, names) if reason.code in _CLOSED] for view in found
             ]
@@ -190,7 +198,7 @@ class Insight:
         return self._ledger.read_sync(query) if found else []
 
     @operation(Role.VIEWER, "view destinations", BY_TENANT)
-    def failing(self, *, actor: str = "library") -> list[FailingDestination]:
+    def failing_destinations(self, *, actor: str = "library") -> list[FailingDestination]:
         """List failing destinations with waiting deliveries or dead letters from the last day, worst first."""
         return [
             FailingDestination(one.destination, one.name, one.since_at)
@@ -199,7 +207,7 @@ class Insight:
         ]
 
     @operation(Role.VIEWER, "view statistics", endpoint=get("/figures", "show_figures"))
-    def figures(self, window_us: int = WINDOW_US, *, actor: str = "library") -> Figures:
+    def statistics(self, window_us: int = WINDOW_US, *, actor: str = "library") -> FleetStatistics:
         """Return statistics for all workers over a recent time window.
 
         Args:
@@ -285,20 +293,20 @@ def _tenant(tx: Tx, tenant: str) -> Gate:
 # --- building the explanation ------------------------------------------------------------------------
 
 
-def _finished(tx: Tx, now: int, seq: int) -> Reason:
+def _finished(tx: Tx, now: int, seq: int) -> StateReason:
     """Explain a finished delivery, including the replay that a dead letter is in."""
     known = explanation.load(tx, now, seq)
     found = explanation.describe(known)
     parts = [found.effect, planned(tx, now, seq)] if found.code == "dead" else [found.next_step]
     if found.code == "dead" and known.view.last_category == Category.CREDENTIAL_REFUSED:
         parts.append(refused(tx, known.view.destination))
-    return Reason(found.code, "; ".join([found.state, *parts]), found.since_at)
+    return StateReason(found.code, "; ".join([found.state, *parts]), found.since_at)
 
 
-def _delivery(tx: Tx, now: int, seq: int) -> Because:
-    view, reasons = of_delivery(tx, now, seq, Names(tx))
+def _delivery(tx: Tx, now: int, seq: int) -> StatusExplanation:
+    view, reasons = of_delivery(tx, now, seq, ScopeFormatter(tx))
     first = reasons[0] if reasons else _finished(tx, now, seq)
-    return Because(
+    return StatusExplanation(
         "delivery",
         view.id,
         view.id,
@@ -314,13 +322,13 @@ def _delivery(tx: Tx, now: int, seq: int) -> Because:
     )
 
 
-def _group(tx: Tx, now: int, gate: Gate) -> Because:
-    meter = Meter(tx, now)
+def _group(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
+    meter = LoadMeter(tx, now)
     names = meter.names
     whose = "all tenants and destinations" if gate.kind is GateKind.ALL else names.gate(gate)
     found = _live(tx, now, gate)
     seen = next((what for what in _EXPLAIN_ORDER if what in found), None)
-    due = What.DUE in found or What.SOLO in found
+    due = WaitCondition.DUE in found or WaitCondition.SOLO in found
     passed = meter.over(gate)[0]
     everybody = {str(over) for over in passed}
     standing = [meter.gates[over] for over in passed if over in meter.gates]
@@ -329,7 +337,7 @@ def _group(tx: Tx, now: int, gate: Gate) -> Because:
     if seen is None:
         dead = _dead(tx, now, gate, names)
         among = f" among its newest {LOOKED:,} deliveries" if _truncated(tx, gate) else ""
-        nothing = Reason("nothing", f"nothing is waiting for {whose}{among}")
+        nothing = StateReason("nothing", f"nothing is waiting for {whose}{among}")
         reasons = [nothing, *([] if dead is None else [dead]), *shut]
     else:
         view, causes = of_delivery(tx, now, found[seen].seq, names)
@@ -342,13 +350,13 @@ def _group(tx: Tx, now: int, gate: Gate) -> Because:
         if not shared:
             reasons[0] = replace(own[0], text=_group_text(own[0], seen, found, one, now))
         reasons[0] = replace(reasons[0], text=f"{reasons[0].text}; {_counts(found)} for {whose}")
-        if seen in (What.RUNNING, What.LOST):
+        if seen in (WaitCondition.RUNNING, WaitCondition.LOST):
             reasons += shut
     first, *also = reasons
     measured = meter.load(gate, _due(found)) if due and gate.kind is not GateKind.CREDENTIAL else None
     overloads = [] if measured is None else _overloads(meter, gate, measured)
-    also += [Reason("overload", f"{capacity.overload(over)}: {capacity.helps(over)}") for over in overloads]
-    return Because(
+    also += [StateReason("overload", f"{capacity.overload(over)}: {capacity.helps(over)}") for over in overloads]
+    return StatusExplanation(
         kind=gate.kind.label,
         target=gate.name,
         name=names.destination(gate.name) if gate.kind is GateKind.DESTINATION else gate.name,
@@ -359,7 +367,7 @@ def _group(tx: Tx, now: int, gate: Gate) -> Because:
         until_at=first.until_at,
         also=tuple(also),
         delivery=one,
-        live=tuple(Stands(what.name.lower(), some.count, some.at) for what, some in sorted(found.items())),
+        live=tuple(StateCount(what.name.lower(), some.count, some.at) for what, some in sorted(found.items())),
         load=measured,
         goes_on=due
         and not overloads
@@ -370,18 +378,18 @@ def _group(tx: Tx, now: int, gate: Gate) -> Because:
     )
 
 
-def _dead(tx: Tx, now: int, gate: Gate, names: Names) -> Reason | None:
+def _dead(tx: Tx, now: int, gate: Gate, names: ScopeFormatter) -> StateReason | None:
     """Summarize a target's dead letters: count, main cause and a command to list them. Return None if none exist."""
     from redrive.ledger.queries.search import (  # importing SQLAlchemy takes longer than most queries
-        DeadFilter,
+        DeadLetterFilter,
         count_dead,
     )
 
     chosen = {
-        GateKind.ALL: DeadFilter(),
-        GateKind.DESTINATION: DeadFilter(destination=gate.name),
-        GateKind.TENANT: DeadFilter(tenant=gate.name),
-        GateKind.HANDLER: DeadFilter(handler=gate.name),
+        GateKind.ALL: DeadLetterFilter(),
+        GateKind.DESTINATION: DeadLetterFilter(destination=gate.name),
+        GateKind.TENANT: DeadLetterFilter(tenant=gate.name),
+        GateKind.HANDLER: DeadLetterFilter(handler=gate.name),
     }.get(gate.kind)
     counts = [] if chosen is None else count_dead(tx, chosen)
     if not counts:
@@ -393,7 +401,7 @@ def _dead(tx: Tx, now: int, gate: Gate, names: Names) -> Reason | None:
     why = f"with cause {why}" if len(counts) == 1 else f"{most.count:,} of them with cause {why}"
     options = "" if gate.kind is GateKind.ALL else f" {names.options(gate)}"
     text = f"{total:,} {are} dead, {why}, the newest {at(newest, now)}: redrive dead list{options}"
-    return Reason("dead", text, since_at=min(one.oldest_at for one in counts))
+    return StateReason("dead", text, since_at=min(one.oldest_at for one in counts))
 
 
 def _live(tx: Tx, now: int, gate: Gate) -> Live:
@@ -405,13 +413,13 @@ def _live(tx: Tx, now: int, gate: Gate) -> Live:
     return load.together(load.live(tx, now, destination=one) for one in sharing(tx, gate.name)[0])
 
 
-def _partly_blocked(meter: Meter, gate: Gate, passed: Sequence[Gate]) -> bool:
+def _partly_blocked(meter: LoadMeter, gate: Gate, passed: Sequence[Gate]) -> bool:
     """Return whether some deliveries of ``gate`` may be blocked by another scope, such as one paused destination."""
     below = (view for view in meter.gates.values() if view.gate not in passed and view.gate.kind is not gate.kind)
     return any(load.closed(view, meter.now) for view in below)
 
 
-def _overloads(meter: Meter, gate: Gate, measured: Load) -> list[Load]:
+def _overloads(meter: LoadMeter, gate: Gate, measured: Load) -> list[Load]:
     """Find sustained overloads at the target and at the limit scopes that its deliveries pass through."""
     found = [measured] if measured.over else []
     for over in load.limited_overloads(meter):
@@ -421,21 +429,21 @@ def _overloads(meter: Meter, gate: Gate, measured: Load) -> list[Load]:
     return found
 
 
-def _group_text(told: Reason, seen: What, found: Live, one: str, now: int) -> str:
+def _group_text(told: StateReason, seen: WaitCondition, found: Live, one: str, now: int) -> str:
     """Explain the state of a group of deliveries, using the reason found for its earliest delivery as the example."""
-    if seen is What.RUNNING:
+    if seen is WaitCondition.RUNNING:
         return f"nothing is waiting: the oldest running attempt started {at(found[seen].at, now)}"
-    return f"{'nothing is due: the first' if seen is What.LATER else 'the oldest'}, {one}, {_predicate(told)}"
+    return f"{'nothing is due: the first' if seen is WaitCondition.LATER else 'the oldest'}, {one}, {_predicate(told)}"
 
 
-def _secondary(told: Reason, one: str) -> Reason:
+def _secondary(told: StateReason, one: str) -> StateReason:
     """Name the delivery in the text of an additional reason for waiting, unless it applies to a whole limit scope."""
     if told.code == "age":
         return replace(told, text=told.text.replace("the delivery", one, 1))
     return told if told.over is not None else replace(told, text=f"{one} {_predicate(told)}")
 
 
-def _predicate(told: Reason) -> str:
+def _predicate(told: StateReason) -> str:
     """Reword a reason for waiting so that it can follow a delivery ID in a sentence: ``is scheduled for ...``."""
     if told.text.startswith("next attempt"):
         return f"has its {told.text}"
@@ -449,7 +457,7 @@ def _counts(found: Live) -> str:
 
 
 def _due(found: Live) -> Count:
-    parts = [found[what].count for what in (What.DUE, What.SOLO) if what in found]
+    parts = [found[what].count for what in (WaitCondition.DUE, WaitCondition.SOLO) if what in found]
     return Count(sum(part.count for part in parts), any(part.more for part in parts))
 
 

@@ -6,18 +6,18 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, Protocol, TypeVar
 
-from redrive.domain.delivery import Enqueued, LeaseKey, NewDelivery, NewEvent, Published
-from redrive.domain.ports import Extended, WorkLedger
+from redrive.domain.delivery import EnqueueResult, EventToInsert, LeaseKey, NewDelivery, PublishResult
+from redrive.domain.ports import RenewalResult, WorkLedger
 from redrive.ledger.tx import Operation, Tx
 
 T = TypeVar("T")
 R = TypeVar("R")
-FanOutOf = Callable[[Tx, Sequence[NewEvent]], Sequence[Sequence[NewDelivery]]]
+FanOutOf = Callable[[Tx, Sequence[EventToInsert]], Sequence[Sequence[NewDelivery]]]
 """Callback that returns each event's deliveries. Called in the transaction by ledgers that do not fan out in SQL."""
 
 
 @dataclass(frozen=True, slots=True)
-class Order(Generic[R]):
+class WriteRequest(Generic[R]):
     """The work submitted by one enqueue or publish call.
 
     An order is atomic: if one item conflicts, only the conflict is recorded. ``path`` and ``producer`` identify the
@@ -29,14 +29,14 @@ class Order(Generic[R]):
 
 
 @dataclass(frozen=True, slots=True)
-class Accept(Order[list[Enqueued]]):
+class EnqueueRequest(WriteRequest[list[EnqueueResult]]):
     """A request to enqueue deliveries. Produces one result per item, in order."""
 
     items: Sequence[NewDelivery]
 
 
 @dataclass(frozen=True, slots=True)
-class MergingAccept(Accept):
+class MergingEnqueueRequest(EnqueueRequest):
     """A request in which at least one job may be merged into a pending job.
 
     A conflict or a full queue raises an exception instead of being reported in the results.
@@ -44,13 +44,13 @@ class MergingAccept(Accept):
 
 
 @dataclass(frozen=True, slots=True)
-class Publish(Order[list[Published]]):
+class PublishRequest(WriteRequest[list[PublishResult]]):
     """A request to publish events, with one result per event.
 
     An event's destinations are chosen when it is first published and do not change afterwards.
     """
 
-    events: Sequence[NewEvent]
+    events: Sequence[EventToInsert]
     fan_out: FanOutOf
 
 
@@ -74,15 +74,15 @@ class Ledger(WorkLedger, Protocol):
 
     # Enqueueing. ``rejected`` counts earlier rejected calls by error code and is stored in the same write.
 
-    def take(self, order: Order[R], rejected: Mapping[str, int]) -> R:
+    def take(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         """Store an enqueue or publish request and block until it is durable."""
         ...
 
-    async def take_async(self, order: Order[R], rejected: Mapping[str, int]) -> R:
+    async def take_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         """Store an enqueue or publish request like :meth:`take`, without blocking the event loop."""
         ...
 
-    def take_parts(self, parts: Callable[[], Iterable[Accept]]) -> dict[int, Enqueued] | None:
+    def take_parts(self, parts: Callable[[], Iterable[EnqueueRequest]]) -> dict[int, EnqueueResult] | None:
         """Store one large enqueue request atomically while its parts are still being prepared.
 
         Returns the duplicates by their index in the request, or None, with nothing stored, if the caller must use
@@ -90,7 +90,7 @@ class Ledger(WorkLedger, Protocol):
         """
         ...
 
-    def take_in(self, connection: Any, order: Order[R]) -> R:
+    def take_in(self, connection: Any, order: WriteRequest[R]) -> R:
         """Store an enqueue or publish request in the caller's transaction, to commit or roll back with it.
 
         Raises :class:`~redrive.errors.InvalidInput` if the connection is async, has no transaction or points to another
@@ -98,18 +98,18 @@ class Ledger(WorkLedger, Protocol):
         """
         ...
 
-    async def take_in_async(self, connection: Any, order: Order[R]) -> R:
+    async def take_in_async(self, connection: Any, order: WriteRequest[R]) -> R:
         """Store an enqueue or publish request in the caller's async transaction. See :meth:`take_in`."""
         ...
 
-    def take_own(self, tx: Tx, now: int, order: Order[R]) -> R:
+    def take_own(self, tx: Tx, now: int, order: WriteRequest[R]) -> R:
         """Store an enqueue or publish request made by redrive itself, in an open transaction.
 
         If one item conflicts with an existing one, the whole request is rejected.
         """
         ...
 
-    def accept_own(self, tx: Tx, now: int, items: Sequence[NewDelivery]) -> list[Enqueued]:
+    def accept_own(self, tx: Tx, now: int, items: Sequence[NewDelivery]) -> list[EnqueueResult]:
         """Enqueue internally generated deliveries independently of each other, ignoring queue depth limits."""
         ...
 
@@ -145,7 +145,7 @@ class Ledger(WorkLedger, Protocol):
 
     def extend_sync(
         self, worker: int, leases: Sequence[tuple[int, int]] | Sequence[LeaseKey], lease_us: int
-    ) -> Extended:
+    ) -> RenewalResult:
         """Extend a worker's leases. This is the blocking form of ``extend``, for the heartbeat thread."""
         ...
 

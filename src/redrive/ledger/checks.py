@@ -6,14 +6,14 @@ from collections.abc import Iterator, Sequence
 from typing import Final, Literal, NamedTuple
 
 from redrive.errors import RedriveError
-from redrive.ledger.migrate import FINISH, Migration, lacking
+from redrive.ledger.migrate import FINISH, SchemaMigration, lacking
 from redrive.ledger.tables.retention import RetentionRules
 
 CLOCK_ALARM_US: Final = 1_000_000
 """Clock skew from ledger time that triggers a warning, because the host's log and file timestamps become misleading."""
 
 
-class Finding(NamedTuple):
+class CheckResult(NamedTuple):
     """The result of one check. ``warning`` means degraded but working; ``failed`` means not working."""
 
     check: str
@@ -22,27 +22,27 @@ class Finding(NamedTuple):
     advice: str | None
 
 
-def ok(check: str, value: object) -> Finding:
+def ok(check: str, value: object) -> CheckResult:
     """Build the result of a check that passed."""
-    return Finding(check, str(value), "ok", None)
+    return CheckResult(check, str(value), "ok", None)
 
 
-def warning(check: str, value: object, advice: str) -> Finding:
+def warning(check: str, value: object, advice: str) -> CheckResult:
     """Build a warning, with ``advice`` on how to resolve it."""
-    return Finding(check, str(value), "warning", advice)
+    return CheckResult(check, str(value), "warning", advice)
 
 
-def failed(check: str, value: object, advice: str | None) -> Finding:
+def failed(check: str, value: object, advice: str | None) -> CheckResult:
     """Build the result of a failed check, with ``advice`` on how to fix it."""
-    return Finding(check, str(value), "failed", advice)
+    return CheckResult(check, str(value), "failed", advice)
 
 
-def refused(check: str, error: RedriveError) -> Finding:
+def refused(check: str, error: RedriveError) -> CheckResult:
     """Convert an error to a failed check."""
     return failed(check, error.message, error.hint)
 
 
-def schema(known: Sequence[Migration], version: int) -> Iterator[Finding]:
+def schema(known: Sequence[SchemaMigration], version: int) -> Iterator[CheckResult]:
     """Compare the ledger's schema ``version`` with the migrations in this release."""
     if version == 0:
         yield failed("schema", "there is no ledger yet", "run: redrive init")
@@ -61,14 +61,14 @@ def schema(known: Sequence[Migration], version: int) -> Iterator[Finding]:
         yield warning("second phase", f"pending: {names}", f"once every worker runs this release: {FINISH}")
 
 
-def retention(rules: RetentionRules | None) -> Finding:
+def retention(rules: RetentionRules | None) -> CheckResult:
     """Report the ledger retention periods and the resulting deduplication window."""
     if rules is None or rules.shortest is None:
         return ok("retention", f"off: nothing is deleted; {RetentionRules().window}")
     return ok("retention", f"{rules}; {rules.window}")
 
 
-def clock(difference_us: int, margin_us: int, which: str) -> Finding:
+def clock(difference_us: int, margin_us: int, which: str) -> CheckResult:
     """Check the host's clock skew against the clock named ``which``.
 
     ``difference_us`` is positive if the host is ahead. ``margin_us`` is the measurement error.

@@ -31,7 +31,7 @@ _RELEASED: Final = re.compile(r"^-- released with functions: sha256 ([0-9a-f]{64
 
 
 @dataclass(frozen=True, slots=True)
-class Migration:
+class SchemaMigration:
     """One numbered schema migration."""
 
     version: int
@@ -59,11 +59,11 @@ class Migration:
         return f"{self.version:04}_{self.name}" if self.version else self.name
 
 
-class Pending(NamedTuple):
+class PendingMigrations(NamedTuple):
     """Pending migrations: ``todo`` can be applied now, and ``held`` waits for ``redrive migrate --finish``."""
 
-    todo: tuple[Migration, ...]
-    held: tuple[Migration, ...]
+    todo: tuple[SchemaMigration, ...]
+    held: tuple[SchemaMigration, ...]
 
 
 class RunningWorker(NamedTuple):
@@ -75,32 +75,32 @@ class RunningWorker(NamedTuple):
 
 
 @cache
-def load(package: str) -> tuple[Migration, ...]:
+def load(package: str) -> tuple[SchemaMigration, ...]:
     """Load a dialect's migrations in order. Migrations that contained only functions left gaps in the numbering."""
     found = []
     for entry in files(package).joinpath("migrations").iterdir():
         if entry.name.endswith(".sql"):
             number, _, name = entry.name[:-4].partition("_")
-            found.append(Migration(int(number), name, entry.read_text(encoding="utf-8")))
+            found.append(SchemaMigration(int(number), name, entry.read_text(encoding="utf-8")))
     found.sort(key=lambda step: step.version)
     if len({step.version for step in found}) < len(found):
         raise LedgerCorrupt("two of the package's migrations have the same number")
     return tuple(found)
 
 
-def lacking(known: Sequence[Migration], version: int, *, finish: bool = False) -> Pending:
+def lacking(known: Sequence[SchemaMigration], version: int, *, finish: bool = False) -> PendingMigrations:
     """Return the migrations after schema ``version``, split into those to apply now and those that need ``finish``.
 
     A new ledger (version 0) has no workers that a migration could break, so it gets all of them at once.
     """
     pending = tuple(step for step in known if step.version > version)
     if finish or version == 0:
-        return Pending(pending, ())
+        return PendingMigrations(pending, ())
     cut = next((index for index, step in enumerate(pending) if step.breaking), len(pending))
-    return Pending(pending[:cut], pending[cut:])
+    return PendingMigrations(pending[:cut], pending[cut:])
 
 
-def check_usable(known: Sequence[Migration], version: int, where: str) -> None:
+def check_usable(known: Sequence[SchemaMigration], version: int, where: str) -> None:
     """Raise :class:`LedgerVersion` if the ledger lacks a migration that this release requires."""
     needed = max(step.version for step in known if not step.breaking or step.version == 1)
     if version >= needed:
@@ -131,9 +131,9 @@ def check_running(tx: Tx, where: str) -> None:
     refuse_newer(breaking, breaking or known, where)
 
 
-def check_record(known: Sequence[Migration], recorded: Iterable[Sequence[object]], where: str) -> None:
+def check_record(known: Sequence[SchemaMigration], recorded: Iterable[Sequence[object]], where: str) -> None:
     """Raise :class:`LedgerCorrupt` if a recorded (version, name, digest) differs from this release's migration."""
-    by_version: dict[object, Migration] = {step.version: step for step in known}
+    by_version: dict[object, SchemaMigration] = {step.version: step for step in known}
     for version, name, digest in recorded:
         step = by_version.get(version)
         if step is not None and step.digest != digest:

@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
 from redrive.errors import ConfigError, InvalidInput
-from redrive.ledger.migrate import Migration, Pending
+from redrive.ledger.migrate import PendingMigrations, SchemaMigration
 from redrive.process.fork import GATE
 
 if TYPE_CHECKING:
     import psycopg
 
     from redrive.ledger.base import Ledger
-    from redrive.ledger.checks import Finding
+    from redrive.ledger.checks import CheckResult
     from redrive.ledger.postgres.connect import PostgresUrl
 
 _SCHEME: Final = re.compile(r"postgres(?:ql)?://")
@@ -33,7 +33,7 @@ def create(
     clock: Callable[[], int] | None = None,
     finish: bool = False,
     force: bool = False,
-) -> list[Migration]:
+) -> list[SchemaMigration]:
     """Create the ledger or migrate it to this release's schema, and return the migrations applied.
 
     This is idempotent and safe to run concurrently. Breaking migrations are always applied to a new ledger, but to an
@@ -52,7 +52,7 @@ def create(
     return create_sqlite(url, environment, LedgerClock(clock), finish=finish, force=force)
 
 
-def pending(url: str) -> Pending:
+def pending(url: str) -> PendingMigrations:
     """Return an existing ledger's pending migrations, split between ``migrate`` and ``migrate --finish``.
 
     Raises :class:`~redrive.errors.NotFound` if the ledger does not exist, and :class:`~redrive.errors.LedgerError` if
@@ -104,7 +104,7 @@ def drop(url: str) -> None:
             own.executescript(texts("sqlite")["schema_drop"])
 
 
-def look(url: str, environment: str) -> Iterator[Finding]:
+def look(url: str, environment: str) -> Iterator[CheckResult]:
     """Run read-only checks on the ledger and the connection to it."""
     if is_postgres(url):
         from redrive.ledger.postgres import checks as postgres

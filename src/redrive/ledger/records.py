@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, fields
 from typing import Any, Final, Self
 
-from redrive.domain.delivery import Disposition, Hold, Lane
-from redrive.domain.effect import Verdict
+from redrive.domain.delivery import Disposition, HoldReason, Lane
+from redrive.domain.effect import EffectVerdict
 from redrive.domain.identity import attempt_id, replay_id, to_text
 from redrive.domain.outcome import Flag
 from redrive.ledger.times import distance as distance
@@ -28,7 +28,7 @@ def flag_words(flags: int) -> tuple[str, ...]:
 
 def hold_word(hold: int) -> str | None:
     """Return the name of a hold reason, or None if the delivery is not held."""
-    return None if hold == Hold.NONE else Hold(hold).name.lower()
+    return None if hold == HoldReason.NONE else HoldReason(hold).name.lower()
 
 
 def _plain(name: str, value: Any) -> Any:
@@ -90,7 +90,7 @@ class DeliveryView(Record):
     """Name of the worker that holds the lease, if any."""
     started_at: int | None
     lease_expires_at: int | None
-    effect: str = Verdict.NONE
+    effect: str = EffectVerdict.NONE
     """Whether the delivery has taken effect: ``none``, ``in_doubt`` or ``applied``. See ``redrive.domain.effect``."""
     last_error: str | None = None
     """Name of the exception class that caused :attr:`last_category`, if any."""
@@ -230,7 +230,7 @@ class DeadLetterView(Record):
     ambiguous: bool
     policy_version: str
     died_at: int
-    effect: str = Verdict.NONE
+    effect: str = EffectVerdict.NONE
     last_error: str | None = None
     last_status: int | None = None
     first_queued_at: int = 0
@@ -287,7 +287,7 @@ class DeadLetterView(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class DeadCount(Record):
+class DeadLetterCount(Record):
     """The number of dead letters with the same destination, cause and category."""
 
     destination: str
@@ -320,7 +320,7 @@ class ErrorGroup(Record):
 
     @property
     def filters(self) -> dict[str, str]:
-        """The ``DeadFilter`` arguments that select this group."""
+        """The ``DeadLetterFilter`` arguments that select this group."""
         return {"handler": self.handler, "error": self.error or ABSENT, "location": self.location or ABSENT}
 
 
@@ -363,7 +363,7 @@ class WorkerView(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Unclaimed(Record):
+class UnclaimedWork(Record):
     """Waiting deliveries that no live worker can execute."""
 
     handler: str
@@ -440,7 +440,7 @@ class StatusView(Record):
     """Active pauses, oldest first."""
     dead_letters_open: Count
     workers: tuple[WorkerView, ...]
-    unclaimed: tuple[Unclaimed, ...]
+    unclaimed: tuple[UnclaimedWork, ...]
     rejections: dict[str, int]
     """Rejected enqueues by error code. ``over_ceiling`` counts deliveries accepted above a queue depth limit."""
     duplicates: Count

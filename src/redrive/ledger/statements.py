@@ -26,16 +26,16 @@ _LOCK: Final = re.compile(r"FOR UPDATE(?: OF \w+)?(?: SKIP LOCKED)?")
 _NUMBERED: Final = re.compile(r"\$(\d+)")
 
 
-class Named(str):
+class StatementName(str):
     """The name of a statement. A :class:`~redrive.ledger.tx.Tx` looks up its own dialect's text."""
 
     __slots__ = ()
 
 
 @cache
-def sql(name: str) -> Named:
+def sql(name: str) -> StatementName:
     """Return a dialect-independent reference to the statement ``name``."""
-    return Named(name)
+    return StatementName(name)
 
 
 @cache

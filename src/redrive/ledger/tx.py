@@ -13,7 +13,10 @@ T = TypeVar("T")
 
 
 class Tx(Protocol):
-    """An open transaction. A statement is a :class:`~redrive.ledger.statements.Named`, or text in its dialect."""
+    """An open transaction.
+
+    A statement is a :class:`~redrive.ledger.statements.StatementName`, or text in its dialect.
+    """
 
     @property
     def dialect(self) -> Dialect:
@@ -41,8 +44,8 @@ class Tx(Protocol):
         """Run a statement once per parameter set and return the total number of rows changed."""
         ...
 
-    def savepoint(self) -> AbstractContextManager[Undo]:
-        """Open a savepoint that is rolled back on an exception or by :meth:`Undo.undo`."""
+    def savepoint(self) -> AbstractContextManager[Savepoint]:
+        """Open a savepoint that is rolled back on an exception or by :meth:`Savepoint.undo`."""
         ...
 
     def refused(self, exc: Exception) -> bool:
@@ -50,7 +53,7 @@ class Tx(Protocol):
         ...
 
 
-class Undo(Protocol):
+class Savepoint(Protocol):
     """An open savepoint."""
 
     def undo(self) -> None:

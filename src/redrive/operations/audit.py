@@ -25,9 +25,9 @@ from redrive.ledger.records import Count, Record
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import AuditEntry, append_audit
 from redrive.ledger.tx import Tx
-from redrive.operations.audit_descriptions import REFUSED, Change
+from redrive.operations.audit_descriptions import REFUSED, AuditChange
 
-__all__ = ["Audit", "AuditFilter", "ChainReport", "Change", "Checkpoint", "csv_lines"]
+__all__ = ["Audit", "AuditChange", "AuditFilter", "ChainReport", "Checkpoint", "csv_lines"]
 
 _PAGE: Final = 500
 _SCAN_LIMIT: Final = 10_000
@@ -55,7 +55,7 @@ class Audit:
         after: str | None = None,
         limit: int = 50,
         actor: str = "library",
-    ) -> Page[Change]:
+    ) -> Page[AuditChange]:
         """Return a page of audit entries, newest first.
 
         A restricted actor must set ``target`` to the ID of a delivery, destination or replay that it may access.
@@ -67,17 +67,17 @@ class Audit:
             actor: User whose permissions apply.
         """
 
-        def query(tx: Tx) -> Page[Change]:
+        def query(tx: Tx) -> Page[AuditChange]:
             if is_confined(actor):
                 _check_target(tx, actor, (filters and filters.target) or "")
             page = search.search_audit(tx, filters or AuditFilter(), after, limit)
             called = names.labels(tx, tenants_of(actor))
-            return Page([Change.of(entry, called) for entry in page.items], page.next)
+            return Page([AuditChange.of(entry, called) for entry in page.items], page.next)
 
         return self._ledger.read_sync(query)
 
     @operation(Role.VIEWER, "view the audit log")
-    def lately(self, since: int, *, actor: str = "library") -> tuple[Count, int]:
+    def recent_activity(self, since: int, *, actor: str = "library") -> tuple[Count, int]:
         """Return the number of changes and of distinct actors since a Unix time in microseconds."""
         changes, people, looked, oldest = self._ledger.read_sync(
             lambda tx: tx.rows(sql("audit_lately"), (since, REFUSED, ENGINE, _SCAN_LIMIT))

@@ -60,7 +60,7 @@ _INSTANT: Final = re.compile(r"(\d{4}-\d\d-\d\d)T(\d\d:\d\d:\d\d)\.\d{6}Z")
 
 
 @dataclass(frozen=True, slots=True)
-class Change(Record):
+class AuditChange(Record):
     """An audit entry with a human-readable description."""
 
     entry: AuditEntry

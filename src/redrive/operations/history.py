@@ -15,13 +15,13 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gate_names as names
 from redrive.ledger.limits import gates
 from redrive.ledger.queries import search, timeline
-from redrive.ledger.queries.filters import AuditFilter, DeadFilter
+from redrive.ledger.queries.filters import AuditFilter, DeadLetterFilter
 from redrive.ledger.records import TimelineEntry
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import redrives
 from redrive.ledger.times import utc
 from redrive.ledger.tx import Tx
-from redrive.operations.audit_descriptions import Change
+from redrive.operations.audit_descriptions import AuditChange
 
 MOST: Final = 500
 """Maximum number of audit entries (the newest) and of deliveries in a timeline."""
@@ -78,7 +78,7 @@ class History:
         return self._ledger.read_sync(query)
 
     @operation(Role.VIEWER, "view timelines", BY_TENANT)
-    def deaths(self, destination_id: str, *, actor: str = "library") -> Sequence[TimelineEntry]:
+    def dead_letters(self, destination_id: str, *, actor: str = "library") -> Sequence[TimelineEntry]:
         """Return a timeline of a destination's recent dead letters and replays."""
 
         def query(tx: Tx) -> list[TimelineEntry]:
@@ -127,7 +127,7 @@ def _audit_entries(tx: Tx, target: str, actor: str) -> Iterator[TimelineEntry]:
     """Yield a target's audit entries, oldest first."""
     called = names.labels(tx, tenants_of(actor))
     for entry in reversed(search.search_audit(tx, AuditFilter(target=target), None, MOST).items):
-        change = Change.of(entry, called)
+        change = AuditChange.of(entry, called)
         text = f"{change.did} by {entry.actor}" + (f": {entry.reason}" if entry.reason else "")
         text += f" ({change.change})" if change.change else ""
         facts = {"entry": entry.entry, "actor": entry.actor, "reason": entry.reason, "change": change.change}
@@ -140,7 +140,7 @@ def _audit_entries(tx: Tx, target: str, actor: str) -> Iterator[TimelineEntry]:
 
 def _dead_letter_entries(tx: Tx, destination_id: str, actor: str) -> Iterator[TimelineEntry]:
     """Yield a destination's latest dead letters in any state, with a notice if the list is truncated."""
-    filters = lookup.narrow(tx, actor, DeadFilter(destination=destination_id, state=None))
+    filters = lookup.narrow(tx, actor, DeadLetterFilter(destination=destination_id, state=None))
     page = search.search_dead(tx, filters, None, LATELY)
     if page.next is not None:
         text = f"showing the latest {LATELY} dead letters; see: redrive dead list --destination {destination_id}"

@@ -11,12 +11,12 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.errors import NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gate_names as names
-from redrive.ledger.queries.criteria import DeadFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.tx import Tx
 
 
 @dataclass(frozen=True, slots=True)
-class Meant:
+class ResolvedScopes:
     """The scopes that a name resolves to."""
 
     gates: tuple[Gate, ...]
@@ -36,7 +36,9 @@ class Naming:
         self._ledger = ledger
 
     @operation(Role.VIEWER, "resolve limit scopes", BY_TENANT)
-    def meant(self, gate: Gate, *, tenant: str | None = None, as_is: bool = False, actor: str = "library") -> Meant:
+    def resolve(
+        self, gate: Gate, *, tenant: str | None = None, as_is: bool = False, actor: str = "library"
+    ) -> ResolvedScopes:
         """Resolve a scope name entered by a user.
 
         Args:
@@ -50,7 +52,7 @@ class Naming:
             NotFound: ``tenant`` has no destination with this name.
         """
 
-        def query(tx: Tx) -> Meant:
+        def query(tx: Tx) -> ResolvedScopes:
             if gate.kind is not GateKind.DESTINATION or as_is:
                 gates = [lookup.gate(tx, actor, gate)]
                 other = as_is and any(row.name == gate.name for row in lookup.visible_destinations(tx, actor))
@@ -58,12 +60,12 @@ class Naming:
                 gates, other = _destination_scopes(tx, actor, gate, tenant), False
             seen = tuple(names.seen(tx, scope) for scope in gates)
             similar = None if any(seen) or not sees_all(actor) else names.near(tx, gate)
-            return Meant(tuple(gates), seen, similar, other or any(seen[1:]))
+            return ResolvedScopes(tuple(gates), seen, similar, other or any(seen[1:]))
 
         return self._ledger.read_sync(query)
 
     @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
-    def unknown(self, filters: DeadFilter | DeliveryFilter, *, actor: str = "library") -> NotFound | None:
+    def unknown(self, filters: DeadLetterFilter | DeliveryFilter, *, actor: str = "library") -> NotFound | None:
         """Return an error, with a suggestion, if the filters contain an unknown name. Use after an empty search."""
         if not sees_all(actor):  # the answer would reveal names outside the actor's scope
             return None

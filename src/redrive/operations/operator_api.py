@@ -21,10 +21,10 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.limits import admission, gate_names
 from redrive.ledger.queries import legacy_cursors as old_cursors
 from redrive.ledger.queries import timeline as timelines
-from redrive.ledger.queries.criteria import DeadFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import (
     AttemptView,
-    DeadCount,
+    DeadLetterCount,
     DeadLetterView,
     DeliveryView,
     ErrorGroup,
@@ -40,9 +40,9 @@ from redrive.ledger.tx import Tx
 from redrive.operations.results import JobResult, read_result
 
 if TYPE_CHECKING:
-    from redrive.ledger.integrity.verify import ClockRepair, Report
+    from redrive.ledger.integrity.verify import ClockRepair, IntegrityReport
     from redrive.ledger.queries.search import Page
-    from redrive.ledger.tables.retention import Purged, RetentionRules, RetentionView
+    from redrive.ledger.tables.retention import PurgeCounts, RetentionRules, RetentionView
     from redrive.operations.naming import Naming
     from redrive.operations.pausing import Pausing
 
@@ -111,7 +111,7 @@ class Operations:
         """
         return None if following is None else f"{following}.{self._mark(following)}"
 
-    def begins(self, after: str | None) -> str | None:
+    def decode_cursor(self, after: str | None) -> str | None:
         """Return the ``Page.next`` inside a :meth:`cursor`. Raises :class:`InvalidInput` if the tag is invalid."""
         if after is None:
             return None
@@ -128,7 +128,7 @@ class Operations:
         return hashlib.sha256(raw + bytes(rows[0][0]) + str(rows[0][1]).encode()).hexdigest()[:16] if rows else ""
 
     @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
-    def named(
+    def find_by_key(
         self, text: str, tenants: Collection[str] | None = None, *, actor: str = "library"
     ) -> Sequence[DeliveryView]:
         """Find deliveries by idempotency key or event ID.
@@ -191,7 +191,7 @@ class Operations:
             lambda tx: timelines.timeline(tx, lookup.delivery(tx, actor, delivery_id), counted=counted)
         )
 
-    def flagged(self, delivery_ids: Iterable[str]) -> list[str]:
+    def exceeded_limits(self, delivery_ids: Iterable[str]) -> list[str]:
         """Return the scopes, such as ``tenant acme``, whose queue depth limit these deliveries exceeded on enqueue."""
 
         ids = list(delivery_ids)  # a lost connection makes the query run again
@@ -269,7 +269,7 @@ class Operations:
 
         return self._ledger.read_sync(query)
 
-    def look_alike(self, key: Key, identities: Callable[[Key], bytes], *, event: bool = False) -> Key | None:
+    def find_similar_key(self, key: Key, identities: Callable[[Key], bytes], *, event: bool = False) -> Key | None:
         """Find an existing key that differs from an unknown ``key`` only in type, such as 666 for ``"666"``.
 
         Args:
@@ -361,8 +361,13 @@ class Operations:
         return Naming(self._ledger)
 
     @operation(Role.VIEWER, "view dead letters", BY_EVENT_TYPE)
-    def dead(
-        self, filters: DeadFilter | None = None, *, after: str | None = None, limit: int = PAGE, actor: str = "library"
+    def dead_letters(
+        self,
+        filters: DeadLetterFilter | None = None,
+        *,
+        after: str | None = None,
+        limit: int = PAGE,
+        actor: str = "library",
     ) -> Page[DeadLetterView]:
         """Return a page of dead letters, newest first.
 
@@ -377,27 +382,31 @@ class Operations:
         def query(tx: Tx) -> Page[DeadLetterView]:
             start = old_cursors.read(old_cursors.DEAD_LETTERS, lookup.cursor(tx, actor, after))
             return search.search_dead(
-                tx, lookup.search_filters(tx, actor, filters or DeadFilter()), start, _bounded(limit)
+                tx, lookup.search_filters(tx, actor, filters or DeadLetterFilter()), start, _bounded(limit)
             )
 
         return self._ledger.read_sync(query)
 
     @operation(Role.VIEWER, "view dead letters", BY_EVENT_TYPE)
-    def dead_counts(self, filters: DeadFilter | None = None, *, actor: str = "library") -> Sequence[DeadCount]:
-        """Count the dead letters that :meth:`dead` would list, grouped by destination, cause and category."""
+    def dead_letter_counts(
+        self, filters: DeadLetterFilter | None = None, *, actor: str = "library"
+    ) -> Sequence[DeadLetterCount]:
+        """Count the dead letters that :meth:`dead_letters` would list, grouped by destination, cause and category."""
         from redrive.ledger.queries import search
 
         return self._ledger.read_sync(
-            lambda tx: search.count_dead(tx, lookup.search_filters(tx, actor, filters or DeadFilter()))
+            lambda tx: search.count_dead(tx, lookup.search_filters(tx, actor, filters or DeadLetterFilter()))
         )
 
     @operation(Role.VIEWER, "view dead letters", BY_EVENT_TYPE)
-    def dead_errors(self, filters: DeadFilter | None = None, *, actor: str = "library") -> Sequence[ErrorGroup]:
-        """Group the dead letters that :meth:`dead` would list by handler, exception class and location."""
+    def dead_letter_errors(
+        self, filters: DeadLetterFilter | None = None, *, actor: str = "library"
+    ) -> Sequence[ErrorGroup]:
+        """Group the dead letters that :meth:`dead_letters` would list by handler, exception class and location."""
         from redrive.ledger.queries.error_groups import error_groups
 
         return self._ledger.read_sync(
-            lambda tx: error_groups(tx, lookup.search_filters(tx, actor, filters or DeadFilter()))
+            lambda tx: error_groups(tx, lookup.search_filters(tx, actor, filters or DeadLetterFilter()))
         )
 
     @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
@@ -456,7 +465,7 @@ class Operations:
         limit: int | None = None,
         dry_run: bool = False,
         reason: str | None = None,
-    ) -> Purged:
+    ) -> PurgeCounts:
         """Delete records that are past their retention period, and return the counts.
 
         Args:
@@ -471,7 +480,7 @@ class Operations:
         return purge(self._ledger, rules, actor=actor, limit=limit, dry_run=dry_run, reason=reason)
 
     @operation(Role.VIEWER, "verify the ledger")
-    def verify(self, progress: Callable[[int, int], None] | None = None, *, actor: str = "library") -> Report:
+    def verify(self, progress: Callable[[int, int], None] | None = None, *, actor: str = "library") -> IntegrityReport:
         """Recompute every delivery's state from its history and report mismatches. Safe while workers run."""
         from redrive.ledger.integrity.verify import verify
 

@@ -10,7 +10,7 @@ from typing import Final
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
 from redrive.domain.actor import Role, event_types_of, sees_all
-from redrive.domain.delivery import Disposition, Hold
+from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.identity import from_text, to_text
@@ -19,7 +19,7 @@ from redrive.errors import Conflict, Forbidden, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.close import StateRow, note, state_of
 from redrive.ledger.limits import pauses
-from redrive.ledger.limits.pauses import Board
+from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.queries import timeline as timelines
 from redrive.ledger.records import Count, PauseView, iso
 from redrive.ledger.statements import sql
@@ -142,7 +142,7 @@ class Pausing:
         return self._ledger.read_sync(query)
 
     @operation(Role.VIEWER, "view pauses", BY_EVENT_TYPE)
-    def board(self, *, tenant: str | None = None, actor: str = "library") -> Board:
+    def active_pauses(self, *, tenant: str | None = None, actor: str = "library") -> ActivePauses:
         """Return the active pauses.
 
         Args:
@@ -176,9 +176,9 @@ class Pausing:
                 return False
             if row.disposition != Disposition.WAITING:
                 raise _ended(delivery_id, row)
-            if row.hold == Hold.OPERATOR:
+            if row.hold == HoldReason.OPERATOR:
                 raise Conflict(f"delivery {delivery_id} is already held{_by(tx, seq, BY_OPERATOR)}", param="id")
-            tx.run(sql("hold_one"), (seq, int(Hold.OPERATOR)))
+            tx.run(sql("hold_one"), (seq, int(HoldReason.OPERATOR)))
             note(tx, now, seq, "held", row.generation, row.fence, BY_OPERATOR, actor, reason)
             append_audit(tx, now, actor, "delivery.held", target, reason, "waiting", "held")
             return True
@@ -217,7 +217,7 @@ class Pausing:
             seq, row = _locked(tx, actor, delivery_id)
             if row.disposition > Disposition.LEASED:
                 raise _ended(delivery_id, row)
-            if row.hold == Hold.DESTINATION_DISABLED:
+            if row.hold == HoldReason.DESTINATION_DISABLED:
                 found = registry.find(tx, row.destination)
                 whose = row.destination if found is None else f"{found.name} --tenant {shlex.quote(found.tenant)}"
                 raise Conflict(
@@ -225,10 +225,10 @@ class Pausing:
                     param="id",
                     hint=f"enable the destination to remove the hold: redrive destination enable {whose}",
                 )
-            if row.hold != Hold.OPERATOR:
+            if row.hold != HoldReason.OPERATOR:
                 raise Conflict(f"delivery {delivery_id} is not held", param="id")
             disabled = _disabled(tx, row)
-            tx.run(sql("hold_one"), (seq, int(Hold.DESTINATION_DISABLED if disabled else Hold.NONE)))
+            tx.run(sql("hold_one"), (seq, int(HoldReason.DESTINATION_DISABLED if disabled else HoldReason.NONE)))
             note(tx, now, seq, "released", row.generation, row.fence, BY_OPERATOR, actor, reason)
             if disabled:
                 note(tx, now, seq, "held", row.generation, row.fence, None, "redrive", "its destination is disabled")
@@ -252,7 +252,7 @@ class Pausing:
         return self._ledger.transact_sync(enabled, "operator")
 
 
-def _in_scope(tx: Tx, board: Board, actor: str, tenant: str | None) -> Board:
+def _in_scope(tx: Tx, board: ActivePauses, actor: str, tenant: str | None) -> ActivePauses:
     """Remove the pauses that belong to other tenants. Only unrestricted actors see those of shared scopes."""
     covered = lookup.tenants(actor, tenant)
     if not board.pauses or (covered is None and sees_all(actor)):
@@ -269,7 +269,7 @@ def _in_scope(tx: Tx, board: Board, actor: str, tenant: str | None) -> Board:
         return gate.kind is GateKind.ALL or shows_shared
 
     credentials = {key: scope for key, scope in board.credentials.items() if shows_shared and key in owners}
-    return Board(tuple(pause for pause in board.pauses if is_visible(pauses.gate_of(pause))), credentials)
+    return ActivePauses(tuple(pause for pause in board.pauses if is_visible(pauses.gate_of(pause))), credentials)
 
 
 def _locked(tx: Tx, actor: str, delivery_id: str) -> tuple[int, StateRow]:

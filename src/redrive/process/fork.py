@@ -32,7 +32,7 @@ class _Socket(Protocol):
     def fileno(self) -> int: ...
 
 
-class _Methods:
+class _CallbackRegistry:
     """A registry of one callback per object that does not keep the objects alive."""
 
     def __init__(self) -> None:
@@ -46,7 +46,7 @@ class _Methods:
             method(owner)
 
 
-class Gate:
+class ForkLock:
     """A reentrant shared lock that delays forks. Use ``with GATE`` around code that a fork must not interrupt."""
 
     def __init__(self) -> None:
@@ -59,7 +59,7 @@ class Gate:
         """Whether this process was forked after the wait timed out, with another thread still inside."""
         self._ready_pipes: list[tuple[int, int]] = []
         """Pipes that the child closes to signal that its fork hooks have finished."""
-        self.before_forks = _Methods()
+        self.before_forks = _CallbackRegistry()
         """Callbacks run before a fork, once all other threads have left."""
 
     def __enter__(self) -> None:
@@ -134,8 +134,8 @@ class Gate:
                 os.close(end)
 
 
-GATE: Final = Gate()
-_in_child: Final = _Methods()
+GATE: Final = ForkLock()
+_in_child: Final = _CallbackRegistry()
 
 
 def in_child(owner: T, begin_anew: Callable[[T], None]) -> None:

@@ -24,7 +24,7 @@ WorkerHook = TypeVar("WorkerHook", bound=Callable[[], object])
 
 
 @dataclass(eq=False)
-class Registered:
+class RegisteredHooks:
     """An application's middleware and hooks, in order of registration."""
 
     enqueue: list[Middleware] = field(default_factory=list)
@@ -38,7 +38,7 @@ class Hooks:
     """Decorators that register middleware and hooks. Each raises ``ConfigError`` for an unusable function."""
 
     def __init__(self) -> None:
-        self.registered = Registered()
+        self.registered = RegisteredHooks()
         """The registered functions. For use by the worker."""
 
     def around_enqueue(self, function: EnqueueMiddleware) -> EnqueueMiddleware:

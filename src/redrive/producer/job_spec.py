@@ -10,12 +10,12 @@ from functools import lru_cache
 from typing import Any, Final, get_args
 
 from redrive.domain import identity
-from redrive.domain.delivery import Hold, NewDelivery
+from redrive.domain.delivery import HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT, payload_hash
 from redrive.domain.handlers import SWEEP, WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.payload import canonical_json
-from redrive.domain.pending import IfPending, Merge, Mode
+from redrive.domain.pending import IfPending, Merge, MergeMode
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.schedule import Schedule, instant
 from redrive.domain.units import TEN_YEARS
@@ -24,7 +24,7 @@ from redrive.errors import InvalidInput, PayloadTooLarge, UnknownHandler
 from redrive.worker.jobs import JobHandler
 
 _JSON: Final = "application/json"
-_NOT_HELD: Final = Hold.NONE
+_NOT_HELD: Final = HoldReason.NONE
 _DEBOUNCE_PERIODS: Final = 10
 """The default ``max_wait``, as a multiple of ``debounce``."""
 
@@ -129,11 +129,11 @@ def _mergeable(spec: JobSpec, delivery: NewDelivery) -> NewDelivery:
         max_wait = _DEBOUNCE_PERIODS * delay if spec.max_wait is None else duration_us(spec.max_wait, "max_wait")
         if max_wait < delay:
             raise InvalidInput("max_wait must be at least as long as debounce", param="max_wait")
-        merge = Merge(delivery.delivery_id, Mode.DEBOUNCE, max_wait)
+        merge = Merge(delivery.delivery_id, MergeMode.DEBOUNCE, max_wait)
     elif spec.max_wait is not None:
         raise InvalidInput("max_wait requires debounce", param="max_wait")
     elif spec.if_pending in get_args(IfPending):
-        merge = Merge(delivery.delivery_id, Mode(str(spec.if_pending)))
+        merge = Merge(delivery.delivery_id, MergeMode(str(spec.if_pending)))
     else:
         raise InvalidInput("if_pending must be keep, replace or reschedule", param="if_pending")
     return delivery._replace(delivery_id=secrets.token_bytes(16), delay_us=delay, merge=merge)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from redrive.domain.delivery import Decided, Enqueued, NewDelivery
-from redrive.ledger.base import Accept, Ledger
+from redrive.domain.delivery import AcceptResult, EnqueueResult, NewDelivery
+from redrive.ledger.base import EnqueueRequest, Ledger
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.results import Job, created_jobs
 
@@ -18,13 +18,13 @@ _FIRST_PART: Final = 70
 class LargeBatch:
     """A batch of jobs. ``prepare`` validates some of them and builds their request."""
 
-    def __init__(self, specs: Sequence[JobSpec], prepare: Callable[[Sequence[JobSpec]], Accept]) -> None:
+    def __init__(self, specs: Sequence[JobSpec], prepare: Callable[[Sequence[JobSpec]], EnqueueRequest]) -> None:
         self._specs = specs
         self._prepare = prepare
         self.items: list[NewDelivery] = []
         self.created: list[Job] = []
         """The results if there are no duplicates."""
-        self.duplicates: dict[int, Enqueued] = {}
+        self.duplicates: dict[int, EnqueueResult] = {}
 
     def store(self, ledger: Ledger) -> bool:
         """Enqueue all jobs atomically. Return False, with none enqueued, if the ledger needs them in one request."""
@@ -32,12 +32,12 @@ class LargeBatch:
         self.duplicates = duplicates or {}
         return duplicates is not None
 
-    def results(self) -> list[Enqueued]:
+    def results(self) -> list[EnqueueResult]:
         """Return the ledger's result for each job. New jobs have no ``seq``."""
-        created = (Enqueued(0, item.delivery_id, Decided.CREATED) for item in self.items)
+        created = (EnqueueResult(0, item.delivery_id, AcceptResult.CREATED) for item in self.items)
         return [self.duplicates.get(index, result) for index, result in enumerate(created)]
 
-    def _parts(self) -> Iterator[Accept]:
+    def _parts(self) -> Iterator[EnqueueRequest]:
         self.items = []
         while (first := len(self.items)) < len(self._specs):
             # Start small, so that the server starts early. Doubling keeps the number of statements low.

@@ -21,7 +21,7 @@ from redrive.domain.policy import Policy
 from redrive.domain.values import check_label, check_slug
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger import opening
-from redrive.ledger.base import Accept, Ledger, MergingAccept, Order, Publish
+from redrive.ledger.base import EnqueueRequest, Ledger, MergingEnqueueRequest, PublishRequest, WriteRequest
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.clock import wall_us
 from redrive.process import fork
@@ -30,7 +30,7 @@ from redrive.process.threads import call_within
 from redrive.producer.hooks import Hooks
 from redrive.producer.job_spec import JobSpec, prepare
 from redrive.producer.large_batch import LARGE_BATCH, LargeBatch
-from redrive.producer.rejections import Rejections
+from redrive.producer.rejections import RejectionCounter
 from redrive.producer.results import Job, Publication, jobs_of, publications_of
 from redrive.worker.middleware import Chain
 
@@ -53,14 +53,14 @@ def _webhooks() -> ModuleType:
     return publish
 
 
-def _traced(order: Order[T], results: T, begun_ns: int) -> T:
+def _traced(order: WriteRequest[T], results: T, begun_ns: int) -> T:
     """Emit a span for each new delivery and return ``results`` unchanged."""
     if tracing.active is not None:
         answers: Any = results
-        if isinstance(order, Accept):
+        if isinstance(order, EnqueueRequest):
             made = [(item.handler, one) for item, one in zip(order.items, answers, strict=True)]
         else:
-            events = order.events if isinstance(order, Publish) else ()
+            events = order.events if isinstance(order, PublishRequest) else ()
             made = [
                 (event.event_type, one) for event, all_ in zip(events, answers, strict=True) for one in all_.deliveries
             ]
@@ -101,7 +101,7 @@ class Producer:
         self.path = check_slug(path, "path")
         self._process_name = _process_name()
         self.producer = producer or self._process_name
-        self.rejections = Rejections()
+        self.rejections = RejectionCounter()
         self._hooks = Hooks()
         self._known_handlers = handlers
         self._clock = clock
@@ -114,12 +114,12 @@ class Producer:
     def _begin_anew(self) -> None:
         """Reset state in a forked child. Rejection counts stay with the parent."""
         self._opening = threading.Lock()
-        self.rejections = Rejections()
+        self.rejections = RejectionCounter()
         opening.begin_anew(self.place)
         if self.producer == self._process_name:
             self.producer = self._process_name = _process_name()
 
-    def on_record(self, path: str, producer: str) -> Self:
+    def attributed_to(self, path: str, producer: str) -> Self:
         """Return a copy of this producer that attributes its enqueues to a different interface and caller.
 
         The copy shares this producer's ledger. Close the original, not the copy.
@@ -199,7 +199,7 @@ class Producer:
                 with contextlib.suppress(RedriveError):
                     if self.rejections:
                         with self.rejections.handed_over() as counts:
-                            ledger.take(Accept(self.path, self.producer, ()), counts)
+                            ledger.take(EnqueueRequest(self.path, self.producer, ()), counts)
             finally:
                 call_within(self._close_within_s, ledger.close)
                 self._close_within_s = None
@@ -321,7 +321,7 @@ class Producer:
             if batch.store(self.ledger):
                 if not batch.duplicates and tracing.active is None:
                     return batch.created
-                order = Accept(self.path, self.producer, batch.items)
+                order = EnqueueRequest(self.path, self.producer, batch.items)
                 return jobs_of(order.items, _traced(order, batch.results(), begun))
         order = self._job_order(specs, allow_unknown, connection)
         return jobs_of(order.items, self._take(order, connection))
@@ -350,7 +350,7 @@ class Producer:
         order = self._job_order(specs, allow_unknown, connection)
         return jobs_of(order.items, await self._take_async(order, connection))
 
-    def _job_order(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> Accept:
+    def _job_order(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
         clock, limit, known = self._clock or wall_us, self.max_payload_bytes, self._known_handlers
         items = self.rejections.count_error(
             lambda: [prepare(spec, known.get(spec.handler), allow_unknown, limit, clock) for spec in specs]
@@ -358,12 +358,12 @@ class Producer:
         if (running := running_job()) is not None:
             parent = from_text("dlv", running.delivery_id)
             items = [item._replace(parent=parent) for item in items]
-        kind = MergingAccept if any(item.merge for item in items) else Accept
+        kind = MergingEnqueueRequest if any(item.merge for item in items) else EnqueueRequest
         return kind(self._path_of(connection), self.producer, items)
 
     def accept(self, items: Sequence[NewDelivery]) -> list[Job]:
         """Enqueue deliveries prepared by redrive itself, bypassing queue depth limits."""
-        return jobs_of(items, self._take(Accept(ENGINES_PATH, self.producer, items), None))
+        return jobs_of(items, self._take(EnqueueRequest(ENGINES_PATH, self.producer, items), None))
 
     # Publish.
 
@@ -421,7 +421,7 @@ class Producer:
         order = self._event_order(events, connection)
         return publications_of(order.events, self._take(order, connection))
 
-    def tell(self, event_type: str, payload: Any, event_id: Any, tenant: str) -> Publication:
+    def publish_system_event(self, event_type: str, payload: Any, event_id: Any, tenant: str) -> Publication:
         """Publish one of redrive's own events, bypassing queue depth limits."""
         event = _webhooks().Event(event_type, payload, tuple(event_id), tenant)
         order = replace(self._event_order([event], None), path=ENGINES_PATH)
@@ -439,15 +439,15 @@ class Producer:
         order = self._event_order(events, connection)
         return publications_of(order.events, await self._take_async(order, connection))
 
-    def _event_order(self, events: Iterable[Event], connection: Any) -> Publish:
+    def _event_order(self, events: Iterable[Event], connection: Any) -> PublishRequest:
         publish = _webhooks()
         fan_out = self._fan_out = self._fan_out or publish.fanning_out(publish.FanOut())
         prepared = self.rejections.count_error(
             lambda: [publish.prepare(event, self.max_payload_bytes) for event in events]
         )
-        return Publish(self._path_of(connection), self.producer, prepared, fan_out)
+        return PublishRequest(self._path_of(connection), self.producer, prepared, fan_out)
 
-    def correction(self, view: DeliveryView, payload: Any, policy: Policy) -> Accept | Publish:
+    def correction(self, view: DeliveryView, payload: Any, policy: Policy) -> EnqueueRequest | PublishRequest:
         """Build the enqueue or publish request that resends a dead letter with a corrected payload.
 
         A corrected webhook goes only to the dead letter's destination.
@@ -465,7 +465,7 @@ class Producer:
 
     # Writing to the ledger.
 
-    def _take(self, order: Order[T], connection: Any) -> T:
+    def _take(self, order: WriteRequest[T], connection: Any) -> T:
         begun = time.time_ns()
         with self.rejections:
             if connection is not None:
@@ -473,7 +473,7 @@ class Producer:
             with self.rejections.handed_over() as counts:
                 return _traced(order, self.ledger.take(order, counts), begun)
 
-    async def _take_async(self, order: Order[T], connection: Any) -> T:
+    async def _take_async(self, order: WriteRequest[T], connection: Any) -> T:
         begun = time.time_ns()
         with self.rejections:
             if connection is not None:

@@ -12,7 +12,7 @@ from redrive.errors import Conflict, RedriveError, TooMuchWaiting
 T = TypeVar("T")
 
 
-class Rejections:
+class RejectionCounter:
     """Thread-safe counts of rejected calls, by error code."""
 
     def __init__(self) -> None:

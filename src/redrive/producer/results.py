@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from redrive.domain import identity
-from redrive.domain.delivery import Decided, Enqueued, Matched, NewDelivery, NewEvent, Published
+from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, MatchedJob, NewDelivery, PublishResult
 from redrive.errors import Conflict
 from redrive.ledger.limits.admission import too_much
 
-_CREATED: Final = Decided.CREATED
+_CREATED: Final = AcceptResult.CREATED
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,16 +47,16 @@ class Publication:
     deliveries: tuple[str, ...]
 
 
-def created_jobs(deliveries: Sequence[NewDelivery | Enqueued]) -> list[Job]:
+def created_jobs(deliveries: Sequence[NewDelivery | EnqueueResult]) -> list[Job]:
     """Return the results of enqueuing deliveries that are all new."""
     return [Job(identity.to_text("dlv", one.delivery_id), True, "waiting") for one in deliveries]
 
 
-def jobs_of(items: Sequence[NewDelivery], results: Sequence[Enqueued]) -> list[Job]:
+def jobs_of(items: Sequence[NewDelivery], results: Sequence[EnqueueResult]) -> list[Job]:
     """Convert ledger results to jobs, or raise :class:`Conflict` or :class:`TooMuchWaiting`."""
-    if all(type(result) is Enqueued and result.decided is _CREATED for result in results):
+    if all(type(result) is EnqueueResult and result.decided is _CREATED for result in results):
         return created_jobs(results)
-    conflicts = [item for item, result in zip(items, results, strict=True) if result.decided is Decided.CONFLICT]
+    conflicts = [item for item, result in zip(items, results, strict=True) if result.decided is AcceptResult.CONFLICT]
     if conflicts:
         first = conflicts[0]
         raise Conflict(
@@ -69,19 +69,19 @@ def jobs_of(items: Sequence[NewDelivery], results: Sequence[Enqueued]) -> list[J
     return [_job(result) for result in results]
 
 
-def _job(result: Enqueued) -> Job:
+def _job(result: EnqueueResult) -> Job:
     delivery_id = identity.to_text("dlv", result.delivery_id)
-    if not isinstance(result, Matched):
-        return Job(delivery_id, result.decided is Decided.CREATED, "waiting")
+    if not isinstance(result, MatchedJob):
+        return Job(delivery_id, result.decided is AcceptResult.CREATED, "waiting")
     if result.replaced is None:
         return Job(delivery_id, False, "deleted" if result.existing is None else result.existing.label)
     return Job(delivery_id, True, "waiting", identity.to_text("dlv", result.replaced))
 
 
-def publications_of(events: Sequence[NewEvent], results: Sequence[Published]) -> list[Publication]:
+def publications_of(events: Sequence[EventToInsert], results: Sequence[PublishResult]) -> list[Publication]:
     """Convert ledger results to publications, or raise :class:`Conflict` or :class:`TooMuchWaiting`."""
     for result, event in zip(results, events, strict=True):
-        if result.decided is Decided.CONFLICT:
+        if result.decided is AcceptResult.CONFLICT:
             raise Conflict(
                 f"event {event.event_key!r} was already published with a different type or payload",
                 param="event_id",
@@ -91,14 +91,14 @@ def publications_of(events: Sequence[NewEvent], results: Sequence[Published]) ->
     return [
         Publication(
             identity.to_text("evt", result.event_id),
-            result.decided is Decided.CREATED,
+            result.decided is AcceptResult.CREATED,
             tuple(identity.to_text("dlv", delivery.delivery_id) for delivery in result.deliveries),
         )
         for result in results
     ]
 
 
-def _check_room(results: Sequence[Enqueued | Published], done: str) -> None:
+def _check_room(results: Sequence[EnqueueResult | PublishResult], done: str) -> None:
     refusal = next((result.refusal for result in results if result.refusal is not None), None)
     if refusal is not None:
         raise too_much(refusal, done)

@@ -10,7 +10,7 @@ from typing import Final
 
 from redrive.domain.ports import NotATicket, TicketQueue
 from redrive.errors import ConfigError, RedriveError
-from redrive.ledger.checks import Finding, ok, refused, warning
+from redrive.ledger.checks import CheckResult, ok, refused, warning
 from redrive.queues.url import BrokerUrl
 
 MAX_DEPTH: Final = 100
@@ -18,8 +18,10 @@ MAX_DEPTH: Final = 100
 TIMEOUT_S: Final = 5.0
 """Seconds allowed for a broker's response, in addition to any time spent waiting for a ticket."""
 
+_QUEUE_CLASSES = {"rabbitmq": "RabbitMqTickets", "redis": "RedisTickets", "sqs": "SqsTickets"}
 
-class Broker:
+
+class TicketBroker:
     """A ticket queue that connects on demand and raises only :class:`RedriveError`. Implements ``TicketQueue``.
 
     Raises:
@@ -38,7 +40,8 @@ class Broker:
                 hint=f"pip install 'redrive[{url.kind}]'",
             ) from None
         try:
-            self._queue: TicketQueue = adapter.Tickets(url.address, url.queue or f"redrive.tickets.{environment}")
+            queue_class = getattr(adapter, _QUEUE_CLASSES[url.kind])
+            self._queue: TicketQueue = queue_class(url.address, url.queue or f"redrive.tickets.{environment}")
         except (ValueError, TypeError, SyntaxError, OSError):  # the message may quote a secret
             raise ConfigError(
                 f"mechanism {url.where} has an option that the {url.kind} client rejects",
@@ -83,14 +86,14 @@ class Broker:
             raise RedriveError(f"ticket queue {self.where} is unavailable: {reason}") from None
 
 
-async def check(mechanism: str, environment: str) -> Finding:
+async def check(mechanism: str, environment: str) -> CheckResult:
     """Read the ticket queue's depth for ``redrive check``.
 
     An outage is only a warning: workers keep running without the broker, so it must not fail their health probes.
     """
     try:
         async with contextlib.AsyncExitStack() as stack:
-            broker = Broker(mechanism, environment)
+            broker = TicketBroker(mechanism, environment)
             stack.push_async_callback(broker.close)
             return ok("mechanism", f"{broker.where}; tickets waiting: {await broker.depth()}")
     except ConfigError as exc:

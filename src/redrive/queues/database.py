@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from redrive.domain.ports import Claimed, Granted, Wants, WorkLedger, unheard
+from redrive.domain.ports import ClaimResult, Granted, LaneDemand, WorkLedger, unheard
 
 _FIRST_LOOK_S: Final = 0.002
 _LAST_LOOK_S: Final = 0.025
@@ -37,7 +37,7 @@ class DatabaseMechanism:
         self._stamp = ledger.stamp()
         self._nothing_until: int | None = None
         """Ledger time of the last claim if it was empty or had to skip deliveries, otherwise None."""
-        self._last = Claimed([], [])
+        self._last = ClaimResult([], [])
         self._solo = False
         self._fed_at = ledger.estimate()
         """Ledger time of the last claim that returned leases."""
@@ -53,13 +53,13 @@ class DatabaseMechanism:
         self,
         worker: int,
         routes: Sequence[tuple[str, int]],
-        wants: Wants,
+        wants: LaneDemand,
         lease_us: int,
         *,
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = unheard,
-    ) -> Claimed:
+    ) -> ClaimResult:
         """Claim up to ``wants`` deliveries. Their leases and attempt counts are committed before this returns."""
         self._hint.clear()
         self._solo = solo

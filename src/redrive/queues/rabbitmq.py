@@ -17,7 +17,7 @@ from redrive.domain.ports import TICKET, NotATicket
 _NOT_FOUND: Final = 404
 
 
-class Tickets:
+class RabbitMqTickets:
     """Implements ``domain.ports.TicketQueue``. Sending and taking declare the queue, in case it was deleted."""
 
     depth_lags = False

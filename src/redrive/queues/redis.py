@@ -11,7 +11,7 @@ from redis.backoff import NoBackoff
 from redrive.domain.ports import TICKET, NotATicket
 
 
-class Tickets:
+class RedisTickets:
     """Implements ``domain.ports.TicketQueue``."""
 
     depth_lags = False

@@ -21,7 +21,7 @@ _VISIBILITY_S: Final = 1
 """Short, because the long poll of a worker that has exited can still receive a ticket."""
 
 
-class Tickets:
+class SqsTickets:
     """Implements ``domain.ports.TicketQueue``. The URL names the queue, so ``queue`` is unused."""
 
     depth_lags = True

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final
 
-from redrive.domain.ports import Claimed, TicketQueue, Wants
+from redrive.domain.ports import ClaimResult, LaneDemand, TicketQueue
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
 from redrive.queues.database import DatabaseMechanism
@@ -68,8 +68,8 @@ class TicketMechanism(DatabaseMechanism):
         return self._temporary or self._is_broker_down or self._solo or self._last.solo
 
     async def receive(
-        self, worker: int, routes: Sequence[tuple[str, int]], wants: Wants, lease_us: int, **options: Any
-    ) -> Claimed:
+        self, worker: int, routes: Sequence[tuple[str, int]], wants: LaneDemand, lease_us: int, **options: Any
+    ) -> ClaimResult:
         """Claim as the database mechanism does, using up the current ticket."""
         was_full, self._claim_was_full = self._claim_was_full, None
         self._claimed_at = time.monotonic()

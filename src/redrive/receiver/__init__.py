@@ -6,7 +6,7 @@
 
     message = verify(secret, request.headers, body)
     with engine.begin() as connection:
-        if inbox.first(connection, message.id):
+        if inbox.record_if_new(connection, message.id):
             book(connection, message.json())
 
 Works with any Standard Webhooks sender and needs no ledger. SQLAlchemy is imported only when you use ``Inbox``.

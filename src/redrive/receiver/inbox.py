@@ -91,7 +91,7 @@ class Inbox:
             keep_existing=True,
         )
 
-    def first(self, connection: Any, message_id: str) -> bool:
+    def record_if_new(self, connection: Any, message_id: str) -> bool:
         """Record a message ID and return whether it is new.
 
         Call this first in the transaction, and process the message in that transaction only if it is new. Respond with
@@ -122,7 +122,7 @@ class Inbox:
         return new
 
     def prune(self, connection: Any, limit: int = PRUNED) -> int:
-        """Delete expired message IDs and return the number deleted. :meth:`first` also does this periodically.
+        """Delete expired message IDs and return the number deleted. :meth:`record_if_new` also does this periodically.
 
         Args:
             connection: Connection or session with an open transaction.
@@ -147,9 +147,9 @@ class Inbox:
         for index in self.table.indexes:
             connection.execute(CreateIndex(index, if_not_exists=True))
 
-    async def first_async(self, connection: Any, message_id: str) -> bool:
-        """Run :meth:`first` on a SQLAlchemy ``AsyncConnection`` or ``AsyncSession``."""
-        return await _in_async(connection, lambda sync: self.first(sync, message_id))
+    async def record_if_new_async(self, connection: Any, message_id: str) -> bool:
+        """Run :meth:`record_if_new` on a SQLAlchemy ``AsyncConnection`` or ``AsyncSession``."""
+        return await _in_async(connection, lambda sync: self.record_if_new(sync, message_id))
 
     async def prune_async(self, connection: Any, limit: int = PRUNED) -> int:
         """Run :meth:`prune` on a SQLAlchemy ``AsyncConnection`` or ``AsyncSession``."""

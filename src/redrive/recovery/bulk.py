@@ -13,7 +13,7 @@ from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, operation
 from redrive.domain.actor import Role, role_of, sees_all
 from redrive.domain.delivery import Disposition
-from redrive.domain.effect import Ambiguity, Verdict
+from redrive.domain.effect import Ambiguity, EffectVerdict
 from redrive.domain.gates import Breaker, Gate, GateKind, Rate
 from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.recovery_rules import RecoveryRules
@@ -29,7 +29,7 @@ from redrive.ledger.statements import ledger_now, sql, steady
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx, int_array
 from redrive.recovery.bulk_report import BulkReport
-from redrive.recovery.bulk_selection import Candidate, Deliveries, batches, describe, load, validate
+from redrive.recovery.bulk_selection import BulkCandidate, Deliveries, batches, describe, load, validate
 from redrive.recovery.plans import RATE
 
 _SAMPLE_SIZE: Final = 5
@@ -51,7 +51,7 @@ class Bulk:
         self, deliveries: Deliveries, *, rate: Rate | str | None = None, actor: str = "library"
     ) -> BulkReport:
         """Report the effect of :meth:`retry` with the same arguments, without changing anything."""
-        return _Run(self._ledger, deliveries, actor, rate=self._rate(rate, actor)).report()
+        return _BulkRun(self._ledger, deliveries, actor, rate=self._rate(rate, actor)).report()
 
     @operation(Role.OPERATOR, "retry deliveries", BY_EVENT_TYPE)
     def retry(
@@ -80,12 +80,12 @@ class Bulk:
             NotFound: An ID, or a name in the filter, is unknown. Nothing is changed.
         """
         check_reason(reason)
-        return _Run(self._ledger, deliveries, actor, rate=self._rate(rate, actor), reason=reason).report(seen)
+        return _BulkRun(self._ledger, deliveries, actor, rate=self._rate(rate, actor), reason=reason).report(seen)
 
     @operation(Role.OPERATOR, "cancel deliveries", BY_EVENT_TYPE)
     def preview_cancel(self, deliveries: Deliveries, *, actor: str = "library") -> BulkReport:
         """Report the effect of :meth:`cancel` with the same arguments, without changing anything."""
-        return _Run(self._ledger, deliveries, actor).report()
+        return _BulkRun(self._ledger, deliveries, actor).report()
 
     @operation(Role.OPERATOR, "cancel deliveries", BY_EVENT_TYPE)
     def cancel(
@@ -104,13 +104,13 @@ class Bulk:
             NotFound: An ID, or a name in the filter, is unknown. Nothing is changed.
         """
         check_reason(reason)
-        if seen is not None and _Run(self._ledger, deliveries, actor).report(seen).count > seen.count:
+        if seen is not None and _BulkRun(self._ledger, deliveries, actor).report(seen).count > seen.count:
             raise Conflict(
                 "more deliveries match than the preview showed",
                 param="deliveries",
                 hint="nothing was cancelled; review a new preview and try again",
             )
-        return _Run(self._ledger, deliveries, actor, reason=reason).report(seen)
+        return _BulkRun(self._ledger, deliveries, actor, reason=reason).report(seen)
 
     def _rate(self, given: Rate | str | None, actor: str) -> Rate:
         rate = Rate.parse(given) if isinstance(given, str) else given or RATE
@@ -127,13 +127,13 @@ class _Batch:
     """The decisions of one transaction. They are counted after it commits, because a transaction can be repeated."""
 
     next_slot_ns: int = 0
-    changed: list[Candidate] = field(default_factory=list)
+    changed: list[BulkCandidate] = field(default_factory=list)
     skipped: Counter[str] = field(default_factory=Counter)
     due_times: dict[int, int] = field(default_factory=dict)
     breakers: set[str] = field(default_factory=set)
 
 
-class _Run:
+class _BulkRun:
     """One pass over a selection: a retry if it has a ``rate``, or else a cancellation. Previews have no ``reason``."""
 
     def __init__(
@@ -183,7 +183,7 @@ class _Run:
             sample=tuple(sample),
             ambiguous=sum(ambiguities.values()) - effects[Ambiguity.IDEMPOTENT] if counts_effects else None,
             ambiguities=ambiguities,
-            applied=effects[Verdict.APPLIED] if counts_effects else None,
+            applied=effects[EffectVerdict.APPLIED] if counts_effects else None,
             running=running,
             last_attempt=last_attempt,
             rate=str(self._rate) if self._rate else None,
@@ -226,7 +226,7 @@ class _Run:
         append_audit(tx, now, self._actor, action, target, self._reason, None, json.dumps(facts))
         return batch
 
-    def _cancel(self, tx: Tx, now: int, rows: Sequence[Candidate]) -> None:
+    def _cancel(self, tx: Tx, now: int, rows: Sequence[BulkCandidate]) -> None:
         for state, statement, kind in (
             (Disposition.WAITING, "cancel_waiting", "cancelled"),
             (Disposition.LEASED, "cancel_request", "cancel_requested"),
@@ -258,12 +258,12 @@ class _Run:
                 batch.changed.append(row)
         return batch
 
-    def _was_selected(self, row: Candidate) -> bool:
+    def _was_selected(self, row: BulkCandidate) -> bool:
         """Return whether a seq still belongs to the selected delivery. A failover can give it to a newer one."""
         return row.accepted_at <= self._as_of if self._ids is None else row.id in self._ids
 
     def _schedule(
-        self, batch: _Batch, row: Candidate, scopes: Sequence[gates.GateView], now: int, rate: Rate
+        self, batch: _Batch, row: BulkCandidate, scopes: Sequence[gates.GateView], now: int, rate: Rate
     ) -> str | None:
         """Give a delivery the next time slot, or return the reason to skip it."""
         if obstacle := _obstacle(row, scopes, now):
@@ -296,8 +296,8 @@ class _Run:
                 raise error
 
 
-def _count_effects(tx: Tx, rows: Sequence[Candidate]) -> Counter[str]:
-    """Count deliveries by their :class:`Ambiguity`, or by their :class:`Verdict` if it is certain."""
+def _count_effects(tx: Tx, rows: Sequence[BulkCandidate]) -> Counter[str]:
+    """Count deliveries by their :class:`Ambiguity`, or by their :class:`EffectVerdict` if it is certain."""
     steady(tx)
     return Counter(one.ambiguity or one.verdict for one in verdicts(tx, [row.seq for row in rows]).values())
 
@@ -318,7 +318,7 @@ def _scope_lookup(tx: Tx, now: int) -> Callable[[str, str, str], list[gates.Gate
     return scopes
 
 
-def _obstacle(row: Candidate, scopes: Sequence[gates.GateView], now: int) -> str | None:
+def _obstacle(row: BulkCandidate, scopes: Sequence[gates.GateView], now: int) -> str | None:
     """Return why a delivery must keep its due time.
 
     Paused and blocked deliveries are not moved, because their slots would pass and they would all start at once.

@@ -13,7 +13,14 @@ from redrive.domain.delivery import Disposition
 from redrive.domain.identity import from_text, to_text
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.queries.criteria import CHOOSING, NO_DESTINATION, NOWHERE, DeadFilter, DeliveryFilter, refuse_empty
+from redrive.ledger.queries.criteria import (
+    CHOOSING,
+    NO_DESTINATION,
+    NOWHERE,
+    DeadLetterFilter,
+    DeliveryFilter,
+    refuse_empty,
+)
 from redrive.ledger.statements import sql, steady
 from redrive.ledger.tx import Tx, int_array
 
@@ -26,7 +33,7 @@ _SEARCH_SIZE: Final = 20 * BATCH_SIZE
 _UNFINISHED: Final = (Disposition.WAITING, Disposition.LEASED)
 
 
-class Candidate(NamedTuple):
+class BulkCandidate(NamedTuple):
     """The facts that decide whether a bulk action applies to a delivery."""
 
     seq: int
@@ -54,10 +61,10 @@ class Candidate(NamedTuple):
         return to_text("dlv", bytes(self.delivery_id))
 
 
-def load(tx: Tx, seqs: Sequence[int], actor: str) -> list[Candidate]:
+def load(tx: Tx, seqs: Sequence[int], actor: str) -> list[BulkCandidate]:
     """Read deliveries, omitting those that the actor may not access and those deleted by ledger retention."""
     steady(tx)
-    rows = map(Candidate._make, tx.rows(sql("bulk_rows"), (int_array(tx, seqs),)))
+    rows = map(BulkCandidate._make, tx.rows(sql("bulk_rows"), (int_array(tx, seqs),)))
     return [row for row in rows if sees(actor, row.tenant, row.event_type)]
 
 
@@ -87,7 +94,7 @@ def describe(deliveries: Deliveries) -> dict[str, Any]:
     return {name: value for name, value in values.items() if value is not None}
 
 
-def still_waiting(dead: DeadFilter) -> DeliveryFilter:
+def still_waiting(dead: DeadLetterFilter) -> DeliveryFilter:
     """Return a filter for the waiting deliveries that match the conditions of a dead letter filter."""
     shared = {name: getattr(dead, name) for name in (*CHOOSING, "event_types")}
     return DeliveryFilter(**shared, dispositions=(Disposition.WAITING,))

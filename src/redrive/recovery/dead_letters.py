@@ -12,14 +12,14 @@ from typing import Any, Final
 
 from redrive.access.declaration import BY_EVENT_TYPE, operation
 from redrive.domain.actor import Role, permit_work
-from redrive.domain.delivery import DeadLetterState, Decided, Enqueued
-from redrive.domain.effect import Verdict
+from redrive.domain.delivery import AcceptResult, DeadLetterState, EnqueueResult
+from redrive.domain.effect import EffectVerdict
 from redrive.domain.identity import to_text
 from redrive.domain.policy import Policy
 from redrive.domain.recovery_rules import RecoveryRules, is_same_person
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, NotFound
-from redrive.ledger.base import Accept, Ledger, Publish
+from redrive.ledger.base import EnqueueRequest, Ledger, PublishRequest
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED
 from redrive.ledger.records import DeliveryView
@@ -37,12 +37,12 @@ _APPROVED: Final = "dead.discard_approved"
 """Action of the audit entry that stores an approval. Its target is the selection's digest."""
 _BATCH_SIZE: Final = 500
 """Number of dead letters closed per transaction."""
-WorkOf = Callable[[DeliveryView, Any, Policy], Accept | Publish]
+WorkOf = Callable[[DeliveryView, Any, Policy], EnqueueRequest | PublishRequest]
 """Function that builds a request to enqueue a delivery again with a new payload, for the same destination only."""
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class DiscardPreview:
     """A preview of the dead letters that a discard would close."""
 
     count: int
@@ -60,8 +60,8 @@ class Seen:
     """The delivery ID for each of ``numbers``. The REST API does not return them."""
 
 
-class Letters:
-    """Discard or correct dead letters. Available as ``app.letters``.
+class DeadLetters:
+    """Discard or correct dead letters. Available as ``app.dead_letters``.
 
     Methods block. In a coroutine, call them with ``asyncio.to_thread``.
     """
@@ -72,7 +72,7 @@ class Letters:
         self._work_of = work_of
 
     @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE)
-    def look(self, selection: Selection, *, actor: str = "library") -> Seen:
+    def preview(self, selection: Selection, *, actor: str = "library") -> DiscardPreview:
         """Preview a discard without changing anything.
 
         Args:
@@ -84,7 +84,7 @@ class Letters:
         """
         return self._ledger.read_sync(lambda tx: self._with_approval(tx, _preview(tx, selection, actor)))
 
-    def _with_approval(self, tx: Tx, seen: Seen) -> Seen:
+    def _with_approval(self, tx: Tx, seen: DiscardPreview) -> DiscardPreview:
         threshold = self._rules.approve_discard_over
         if threshold is None or seen.count <= threshold:
             return seen
@@ -93,20 +93,22 @@ class Letters:
         return replace(seen, needs_approval=True, approver=json.loads(entries[0][1])["approver"] if entries else None)
 
     @operation(Role.APPROVER, "approve a discard", BY_EVENT_TYPE)
-    def approve_discard(self, selection: Selection, *, reason: str, actor: str, seen: Seen | None = None) -> Seen:
+    def approve_discard(
+        self, selection: Selection, *, reason: str, actor: str, seen: DiscardPreview | None = None
+    ) -> DiscardPreview:
         """Allow a different user to discard exactly these dead letters, for as long as a replay plan is valid.
 
         Args:
             selection: Dead letters to approve.
             reason: Explanation for the audit log.
             actor: The approver. Requires the approver role.
-            seen: Result of :meth:`look`.
+            seen: Result of :meth:`preview`.
 
         Raises:
             Conflict: The selection has changed since ``seen``.
         """
         check_reason(reason)
-        found = self.look(selection, actor=actor)
+        found = self.preview(selection, actor=actor)
         if seen is not None and seen.digest != found.digest:
             raise Conflict("the selection has changed since the preview", param="digest", hint="review it again")
         after = json.dumps({"dead_letters": found.count, "approver": actor, "asked": selection.as_dict()})
@@ -115,7 +117,7 @@ class Letters:
         )
         return replace(found, approver=str(actor))
 
-    def _check_approval(self, seen: Seen, actor: str) -> None:
+    def _check_approval(self, seen: DiscardPreview, actor: str) -> None:
         seen = self._ledger.read_sync(lambda tx: self._with_approval(tx, seen))
         if seen.needs_approval and (seen.approver is None or is_same_person(actor, seen.approver)):
             raise Conflict(
@@ -133,7 +135,7 @@ class Letters:
         reason: str,
         actor: str = "library",
         applied: bool = False,
-        seen: Seen | None = None,
+        seen: DiscardPreview | None = None,
     ) -> int:
         """Close dead letters permanently, so that they cannot be replayed.
 
@@ -144,7 +146,7 @@ class Letters:
             reason: Explanation for the audit log.
             actor: User to authorize and record in the audit log.
             applied: Record that the receiver confirmed that the deliveries took effect.
-            seen: Result of :meth:`look`. Dead letters created after that preview stay open.
+            seen: Result of :meth:`preview`. Dead letters created after that preview stay open.
 
         Returns:
             The number of dead letters closed.
@@ -157,7 +159,7 @@ class Letters:
         kind = CONFIRMED if applied else DISCARDED
         named = selection.deliveries or ()
         target = named[0] if len(named) == 1 else "dead letters"
-        current = self.look(selection, actor=actor)
+        current = self.preview(selection, actor=actor)
         self._check_approval(seen or current, actor)
         # A failover can give a number to another dead letter, so each number is paired with its delivery ID.
         letters = set(zip(current.numbers, current.deliveries, strict=True))
@@ -219,8 +221,8 @@ class Letters:
                 )
             view = timeline.show(tx, seq)
             permit_work(actor, view.handler)  # a new payload needs the same permission as a new job
-            applied = view.effect == Verdict.APPLIED
-            if applied or (view.effect == Verdict.IN_DOUBT and not doubts_settled):
+            applied = view.effect == EffectVerdict.APPLIED
+            if applied or (view.effect == EffectVerdict.IN_DOUBT and not doubts_settled):
                 then = f"close it: redrive dead discard {view.id} --resolved applied --reason ..."
                 raise Conflict(
                     f"delivery {view.id} {'took effect' if applied else 'may have taken effect'}",
@@ -238,12 +240,12 @@ class Letters:
 
     def _enqueue_correction(self, tx: Tx, now: int, view: DeliveryView, payload: Any) -> str:
         order = self._work_of(view, payload, policy_of(tx, int(view.policy_version)))
-        made: Sequence[Enqueued]
-        if isinstance(order, Accept):
+        made: Sequence[EnqueueResult]
+        if isinstance(order, EnqueueRequest):
             made = self._ledger.take_own(tx, now, order)
         else:
             made = self._ledger.take_own(tx, now, order)[0].deliveries
-        if len(made) != 1 or made[0].decided is not Decided.CREATED:
+        if len(made) != 1 or made[0].decided is not AcceptResult.CREATED:
             raise Conflict(
                 f"the destination no longer accepts {view.event_type or view.handler}",
                 param="id",
@@ -252,7 +254,7 @@ class Letters:
         return to_text("dlv", made[0].delivery_id)
 
 
-def _preview(tx: Tx, selection: Selection, actor: str) -> Seen:
+def _preview(tx: Tx, selection: Selection, actor: str) -> DiscardPreview:
     selection, tenants = in_scope(tx, selection, actor), Counter[str]()
     found: dict[int, int] = {}
     named: list[tuple[str, int, bool]] = []
@@ -271,7 +273,7 @@ def _preview(tx: Tx, selection: Selection, actor: str) -> Seen:
     if not found:
         check_names(tx, selection, actor)
     delivery_ids = tuple(delivery_id for delivery_id, _, _ in named)
-    return Seen(
+    return DiscardPreview(
         len(found),
         digest_of(named),
         tuple(found.values()),

@@ -24,29 +24,29 @@ ORIGIN_DEPTH: Final = "origin_depth"
 
 
 @dataclass(frozen=True, slots=True)
-class Evidence(Record):
+class PreflightResult(Record):
     """The result of one pre-flight check for a replay."""
 
     name: str
     ok: bool
     text: str
     destination: str = ""
-    """Destination checked, named as in ``Survey.destinations``."""
+    """Destination checked, named as in ``PlanPreview.destinations``."""
 
 
-class Died(NamedTuple):
+class FailureBaseline(NamedTuple):
     """The baseline for detecting changes since a destination's deliveries failed. Plans store it as JSON."""
 
     destination: str
     name: str
-    """Display name, as in ``Survey.destinations``."""
+    """Display name, as in ``PlanPreview.destinations``."""
     newest_at: int
     """Creation time of the newest dead letter."""
     failed_in: Mapping[str, Sequence[str | None]]
     """For each handler, the application versions in which its deliveries last failed."""
 
 
-def evidence(tx: Tx, now: int, died: Iterable[Died]) -> Iterator[Evidence]:
+def evidence(tx: Tx, now: int, died: Iterable[FailureBaseline]) -> Iterator[PreflightResult]:
     """Yield each destination's changes, tests and deployments since its newest dead letter."""
     workers = [worker for worker in fleet.workers(tx, now) if not worker.silent]
     queues = foreign_letters.queues(tx)
@@ -61,17 +61,17 @@ def evidence(tx: Tx, now: int, died: Iterable[Died]) -> Iterator[Evidence]:
         if registered and changes:
             changed_at = changes[0][0]
             text = f"destination {name} was changed at {utc(changed_at)}"
-            yield Evidence("changed", tested is None or tested.works or changed_at > tested.at, text, name)
+            yield PreflightResult("changed", tested is None or tested.works or changed_at > tested.at, text, name)
         if tested is not None:
             ended = "succeeded" if tested.works else "failed"
-            yield Evidence("tested", tested.works, f"a test of {name} at {utc(tested.at)} {ended}", name)
+            yield PreflightResult("tested", tested.works, f"a test of {name} at {utc(tested.at)} {ended}", name)
         if not registered:
             found = [_newer_code(workers, handler, since, then) for handler, then in failed_in.items()]
             ok = all(one is not None and one.ok for one in found)
             yield from (replace(one, ok=ok, destination=name) for one in found if one is not None)
 
 
-def without_change(destinations: Iterable[str], found: Iterable[Evidence], *, restart_counts: bool) -> list[str]:
+def without_change(destinations: Iterable[str], found: Iterable[PreflightResult], *, restart_counts: bool) -> list[str]:
     """Return the destinations with no evidence of a change.
 
     A worker restart counts only if ``restart_counts`` is true, because routine restarts fix nothing.
@@ -87,24 +87,24 @@ def unmended(tx: Tx, now: int, view: RedriveView) -> list[str]:
     If the replay halted automatically, only changes after the halt count, since earlier ones evidently did not help.
     """
     halted_at = view.decided_at or 0 if view.decided_by == "redrive" else 0
-    died = [Died(*one) for one in view.shown.get("died", ())]
+    died = [FailureBaseline(*one) for one in view.shown.get("died", ())]
     since = [one._replace(newest_at=max(one.newest_at, halted_at)) for one in died]
     return without_change(view.shown.get("destinations", ()), evidence(tx, now, since), restart_counts=False)
 
 
-def _origin_depth(queue: foreign_letters.ForeignQueue, name: str) -> Evidence:
+def _origin_depth(queue: foreign_letters.ImportedQueue, name: str) -> PreflightResult:
     """Report an origin queue's backlog, behind which a replayed message could outwait its watch."""
     waiting = "an unknown number of" if queue.depth is None else f"{queue.depth:,}"
     text = (
         f"queue {name} had {waiting} waiting messages at {utc(queue.checked_at)}; "
         f"a failure is detected only within {span(queue.watch_us)} of publishing"
     )
-    return Evidence(ORIGIN_DEPTH, queue.depth == 0, text, name)
+    return PreflightResult(ORIGIN_DEPTH, queue.depth == 0, text, name)
 
 
 def _newer_code(
     workers: Iterable[ListedWorker], handler: str, since: int, failed_in: Collection[str | None]
-) -> Evidence | None:
+) -> PreflightResult | None:
     """Check whether a handler now runs in a different application version from those in which it failed.
 
     If workers report no version, look for a worker started after ``since``. Return None if there is no evidence.
@@ -114,11 +114,11 @@ def _newer_code(
     if now and then and None not in now | then:
         failed = ", ".join(sorted(map(str, then)))
         if now & then:
-            return Evidence("deployed", False, f"{handler} still runs in a version in which it failed: {failed}")
+            return PreflightResult("deployed", False, f"{handler} still runs in a version in which it failed: {failed}")
         runs = ", ".join(sorted(map(str, now)))
-        return Evidence("deployed", True, f"{handler} now runs in version {runs}; it failed in {failed}")
+        return PreflightResult("deployed", True, f"{handler} now runs in version {runs}; it failed in {failed}")
     started = max((worker.started_at for worker in knowing), default=0)
     if started <= since:
         return None
     text = f"a worker that executes {handler} started at {utc(started)}, possibly with newer code"
-    return Evidence(RESTARTED, True, text)
+    return PreflightResult(RESTARTED, True, text)

@@ -12,7 +12,7 @@ from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.domain.ports import LIVE_US
 from redrive.domain.release import AHEAD_S
 from redrive.ledger.limits import gates
-from redrive.ledger.limits.gate_names import Names
+from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
@@ -35,7 +35,7 @@ class Obstacle(Record):
     text: str
 
 
-class Waiting(NamedTuple):
+class QueuedGroup(NamedTuple):
     """A replay's queued deliveries with the same handler, destination and tenant: a row of ``redrive_waiting``."""
 
     handler: str
@@ -49,17 +49,17 @@ class Waiting(NamedTuple):
     disabled: int
 
 
-class Blocked(NamedTuple):
+class BlockedGroup(NamedTuple):
     """Queued deliveries, and the scope that blocks them."""
 
-    waiting: Waiting
+    waiting: QueuedGroup
     gate: Gate
     code: str
     state: str
     """Describes the scope, as in ``is paused``."""
 
 
-class Candidate(NamedTuple):
+class ReleaseCandidate(NamedTuple):
     """An item that has not been released: a row of ``redrive_next`` or ``resend_next``."""
 
     number: int
@@ -72,12 +72,12 @@ class Candidate(NamedTuple):
     original: str | None = None
 
 
-def waiting(tx: Tx, view: RedriveView) -> list[Waiting]:
+def waiting(tx: Tx, view: RedriveView) -> list[QueuedGroup]:
     """Count a replay's queued deliveries, except those that an operator holds."""
-    return [Waiting._make(row) for row in tx.rows(sql("redrive_waiting"), (view.number, view.decided_at or 0))]
+    return [QueuedGroup._make(row) for row in tx.rows(sql("redrive_waiting"), (view.number, view.decided_at or 0))]
 
 
-def blocked(tx: Tx, now: int, view: RedriveView) -> Iterator[Blocked]:
+def blocked(tx: Tx, now: int, view: RedriveView) -> Iterator[BlockedGroup]:
     """Yield each group of queued deliveries that cannot start, with the widest scope that blocks it."""
     groups = waiting(tx, view)
     limits = {one.gate: one for one in gates.every(tx, now)} if groups else {}
@@ -88,12 +88,14 @@ def blocked(tx: Tx, now: int, view: RedriveView) -> Iterator[Blocked]:
         if has_credentials and (credential := gates.credential_of(tx, group.handler, group.destination)):
             found.append((own, limits.get(Gate(GateKind.CREDENTIAL, credential))))
         has_backlog = group.unstarted >= view.pace.per_second * AHEAD_S / 2 / len(groups)
-        causes = (Blocked(group, gate, *why) for gate, limit in found if limit and (why := _cause(limit, has_backlog)))
-        if cause := next(causes, Blocked(group, own, "disabled", "is disabled") if group.disabled else None):
+        causes = (
+            BlockedGroup(group, gate, *why) for gate, limit in found if limit and (why := _cause(limit, has_backlog))
+        )
+        if cause := next(causes, BlockedGroup(group, own, "disabled", "is disabled") if group.disabled else None):
             yield cause
 
 
-def _scopes(work: Waiting | Candidate) -> tuple[Gate, ...]:
+def _scopes(work: QueuedGroup | ReleaseCandidate) -> tuple[Gate, ...]:
     return (
         Gate(GateKind.HANDLER, work.handler),
         Gate(GateKind.TENANT, work.tenant),
@@ -125,7 +127,7 @@ def describe(tx: Tx, now: int, view: RedriveView) -> list[Obstacle]:
             for one in waiting(tx, view)
             if (one.handler, one.envelope_version) not in served
         ]
-    found, names = [Obstacle("no_worker", text) for text in texts], Names(tx)
+    found, names = [Obstacle("no_worker", text) for text in texts], ScopeFormatter(tx)
     # Naming a destination's tenant would reveal to a restricted user that another tenant uses the same name.
     qualify = len(view.shown.get("tenants", ())) > 1
     for one in blocked(tx, now, view):
@@ -135,10 +137,10 @@ def describe(tx: Tx, now: int, view: RedriveView) -> list[Obstacle]:
     return list(dict.fromkeys(found))
 
 
-class Batch(NamedTuple):
+class ReleaseBatch(NamedTuple):
     """The items to release next."""
 
-    items: Sequence[Candidate]
+    items: Sequence[ReleaseCandidate]
     reached: int
     """The replay's new cursor, which never passes a blocked item."""
     is_last: bool
@@ -152,16 +154,16 @@ class Scanner:
         self._passed: deque[tuple[object, frozenset[Gate], int]] = deque(maxlen=256)
         """(run, scopes, number): up to that number, the run's unreleased items all belong to those scopes."""
 
-    def next(self, tx: Tx, view: RedriveView, reached: int, avoid: frozenset[Gate], limit: int) -> Batch:
+    def next(self, tx: Tx, view: RedriveView, reached: int, avoid: frozenset[Gate], limit: int) -> ReleaseBatch:
         """Return up to ``limit`` unreleased items after ``reached`` that belong to none of the scopes in ``avoid``."""
         statement = sql("resend_next" if view.is_resend else "redrive_next")
 
-        def page(after: int, size: int) -> list[Candidate]:
-            return [Candidate(*row) for row in tx.rows(statement, (view.number, after, size))]
+        def page(after: int, size: int) -> list[ReleaseCandidate]:
+            return [ReleaseCandidate(*row) for row in tx.rows(statement, (view.number, after, size))]
 
         if not avoid:
             items = page(reached, limit)
-            return Batch(items, items[-1].number, len(items) < limit)
+            return ReleaseBatch(items, items[-1].number, len(items) < limit)
         run = (view.id, view.decided_at)  # a halt returns items to the plan
         known = [number for other, scopes, number in self._passed.copy() if other == run and scopes <= avoid]
         after, items, is_last = max([reached, *known]), [], False
@@ -173,4 +175,4 @@ class Scanner:
                 break
         # Stop before the items found, because this transaction may still roll back.
         self._passed.append((run, avoid, items[0].number - 1 if items else after))
-        return Batch(items[:limit], reached, is_last and len(items) <= limit)
+        return ReleaseBatch(items[:limit], reached, is_last and len(items) <= limit)

@@ -16,9 +16,9 @@ from redrive.domain.actor import Role, role_of
 from redrive.domain.delivery import DeadLetterState, Disposition
 from redrive.domain.gates import Rate
 from redrive.domain.identity import to_text
-from redrive.domain.recovery import ATTEMPTS, MAX_GENERATIONS, LeftOut
+from redrive.domain.recovery import ATTEMPTS, MAX_GENERATIONS, ExclusionReason
 from redrive.domain.recovery_rules import RecoveryRules, is_same_person
-from redrive.domain.release import CANARY, HALT_PERCENT, State
+from redrive.domain.release import CANARY, HALT_PERCENT, ReplayState
 from redrive.domain.units import HOUR
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
@@ -28,12 +28,12 @@ from redrive.ledger.records import Record, iso
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import redrives, resends
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.redrives import LetterStanding, RedriveView
+from redrive.ledger.tables.redrives import DeadLetterStatus, RedriveView
 from redrive.ledger.tx import Row, Tx
 from redrive.recovery import resend, rules
 from redrive.recovery.access import check_mended, check_person
-from redrive.recovery.preview import Selection, Survey, check_names, digest_of, in_scope, survey
-from redrive.recovery.resend import Resend, ResendSurvey
+from redrive.recovery.preview import PlanPreview, Selection, check_names, digest_of, in_scope, survey
+from redrive.recovery.resend import Resend, ResendPlanPreview
 
 RATE: Final = Rate(10, 1_000_000)
 """Default replay rate of 10 per second, low enough not to overload a receiver that has just recovered."""
@@ -66,7 +66,7 @@ class Pacing:
 
 
 @dataclass(frozen=True, slots=True)
-class Difference(Record):
+class PlanDiff(Record):
     """Changes to a plan's selection since the plan was created."""
 
     gone: Mapping[str, int]
@@ -78,7 +78,7 @@ class Difference(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Item(Record):
+class ReplayItem(Record):
     """One delivery in a replay."""
 
     delivery: str | None
@@ -115,7 +115,7 @@ class Plans:
         return self._ledger.read_sync(lambda tx: rules.in_force(tx, self._rules))
 
     @operation(Role.ADMIN, "change the approval threshold")
-    def approve_over(
+    def set_approval_threshold(
         self, most: int | None, *, reason: str, actor: str = "library", seen: RecoveryRules | None = None
     ) -> None:
         """Set the approval threshold for all users of this ledger, overriding their configuration.
@@ -135,7 +135,7 @@ class Plans:
         )
 
     @operation(Role.VIEWER, "preview a replay", BY_EVENT_TYPE)
-    def look(self, selection: Selection | Resend, *, actor: str = "library", unpaused: bool = False) -> Survey:
+    def preview(self, selection: Selection | Resend, *, actor: str = "library", unpaused: bool = False) -> PlanPreview:
         """Preview which dead letters a replay would include and exclude, without changing anything.
 
         Args:
@@ -162,7 +162,7 @@ class Plans:
         reason: str,
         actor: str = "library",
         pacing: Pacing | None = None,
-        seen: Survey | None = None,
+        seen: PlanPreview | None = None,
         start: bool = False,
         attended: bool = False,
     ) -> RedriveView:
@@ -173,7 +173,7 @@ class Plans:
             reason: Explanation for the audit log.
             actor: User to authorize and record as the author.
             pacing: Rate and safety settings. Defaults to ``Pacing()``.
-            seen: Result of :meth:`look`. The plan then contains exactly the previewed dead letters.
+            seen: Result of :meth:`preview`. The plan then contains exactly the previewed dead letters.
             start: Start the replay immediately, unless it needs approval.
             attended: See :meth:`~redrive.recovery.releases.Releases.start`.
 
@@ -188,7 +188,7 @@ class Plans:
             check_person()
         pacing = pacing or Pacing()
         selection = self._ledger.read_sync(partial(_in_scope, selection=selection, actor=actor))
-        found = seen or self.look(selection, actor=actor)
+        found = seen or self.preview(selection, actor=actor)
         if not lookup.covers(actor, found.tenants, found.event_types) and found.selected:
             raise InvalidInput("seen must be a preview of the same selection", param="seen")
         self._check(selection, found, pacing, actor)
@@ -208,7 +208,7 @@ class Plans:
         number = self._ledger.transact_sync(begin, "operator")
         for first in range(0, found.selected, _CHUNK):
             part = slice(first, first + _CHUNK)
-            if isinstance(found, ResendSurvey):
+            if isinstance(found, ResendPlanPreview):
                 freeze = partial(resend.freeze, number=number, copies=found.copies[part], after=first)
             else:
                 freeze = partial(_freeze, number=number, letters=found.letters[part])
@@ -227,18 +227,18 @@ class Plans:
 
         return self._ledger.transact_sync(finish, "operator")
 
-    def _check(self, selection: Selection | Resend, found: Survey, pacing: Pacing, actor: str) -> None:
-        if isinstance(selection, Resend) is not isinstance(found, ResendSurvey):
+    def _check(self, selection: Selection | Resend, found: PlanPreview, pacing: Pacing, actor: str) -> None:
+        if isinstance(selection, Resend) is not isinstance(found, ResendPlanPreview):
             raise InvalidInput("seen must be a preview of the same selection", param="seen")
         if not found.selected:
             why = ", ".join(f"{count:,} {name}" for name, count in found.left_out.items())
-            why = why.replace(LeftOut.UNDER_WAY, "in progress").replace("_", " ")
+            why = why.replace(ExclusionReason.UNDER_WAY, "in progress").replace("_", " ")
             if isinstance(selection, Resend):
                 raise InvalidInput("no events to send" + (f"; excluded: {why}" if why else ""), param="selection")
             raise InvalidInput(
                 "no dead letters to replay" + (f"; excluded: {why}" if why else ""),
                 param="selection",
-                hint=_RESUME_FIRST if LeftOut.PAUSED in found.left_out else "see: redrive dead count",
+                hint=_RESUME_FIRST if ExclusionReason.PAUSED in found.left_out else "see: redrive dead count",
             )
         role = role_of(actor)
         if isinstance(selection, Selection) and selection.generations > MAX_GENERATIONS and role < Role.ADMIN:
@@ -301,7 +301,7 @@ class Plans:
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
     def items(
         self, redrive_id: str, *, actor: str = "library", after: str | None = None, limit: int = 50
-    ) -> tuple[Sequence[Item], str | None]:
+    ) -> tuple[Sequence[ReplayItem], str | None]:
         """List the deliveries in a replay with their outcomes, oldest first.
 
         Args:
@@ -326,7 +326,7 @@ class Plans:
             return self._ledger.read_sync(lambda tx: _resend_items(tx, view, int(more), limit))
         rows = self._ledger.read_sync(query)
         items = [
-            Item(_id("dlv", delivery), state, why, at, bool(in_doubt), _id("evt", event), None, tenant, event_id)
+            ReplayItem(_id("dlv", delivery), state, why, at, bool(in_doubt), _id("evt", event), None, tenant, event_id)
             for delivery, state, why, at, in_doubt, event, tenant, event_id in rows[:limit]
         ]
         if len(rows) <= limit:
@@ -337,7 +337,7 @@ class Plans:
         return items, f"{named}.{int(more) + limit}" if back is None else f"{items[-1 - back].delivery}.{back}"
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE, get("/redrives/{redrive}/changes", "compare_redrive"))
-    def diff(self, redrive_id: str, *, actor: str = "library") -> Difference:
+    def diff(self, redrive_id: str, *, actor: str = "library") -> PlanDiff:
         """Compare a plan with the current dead letters. This reads every item in the plan.
 
         Args:
@@ -346,7 +346,7 @@ class Plans:
         """
         if (plan := self.show(redrive_id, actor=actor)).is_resend:
             at = self._ledger.estimate()
-            return Difference(*self._ledger.read_sync(lambda tx: resend.changes(tx, at, plan, actor)))
+            return PlanDiff(*self._ledger.read_sync(lambda tx: resend.changes(tx, at, plan, actor)))
         letters: set[tuple[int, int]] = set()
         gone: Counter[str] = Counter()
         named: list[str] = []
@@ -369,10 +369,10 @@ class Plans:
         view = self._ledger.read_sync(planned)
         selection = Selection.of(view.selection, named)
         if selection is None:
-            return Difference(dict(gone), {}, 0)
+            return PlanDiff(dict(gone), {}, 0)
         now = survey(self._ledger, selection, actor, view.number)
         new = sum((letter, seq) not in letters for letter, seq, _ in now.letters)
-        return Difference(dict(gone), now.left_out, new)
+        return PlanDiff(dict(gone), now.left_out, new)
 
     @operation(Role.APPROVER, "approve a replay", BY_EVENT_TYPE, post("/redrives/{redrive}/approve", "approve_redrive"))
     def approve(self, redrive_id: str, *, reason: str, actor: str, digest: str | None = None) -> RedriveView:
@@ -429,8 +429,8 @@ class Plans:
 
         def write(tx: Tx, now: int) -> RedriveView:
             view = self._open(tx, now, redrive_id, actor)
-            tx.run(sql("redrive_decide"), (view.number, State.REJECTED, now, str(actor), reason))
-            tx.run(sql("redrive_end"), (view.number, State.REJECTED, now))
+            tx.run(sql("redrive_decide"), (view.number, ReplayState.REJECTED, now, str(actor), reason))
+            tx.run(sql("redrive_end"), (view.number, ReplayState.REJECTED, now))
             append_audit(tx, now, actor, "redrive.reject", view.id, reason, None, audit_facts(digest=view.digest))
             return redrives.found(tx, redrive_id)
 
@@ -438,7 +438,7 @@ class Plans:
 
     def _open(self, tx: Tx, now: int, redrive_id: str, actor: str) -> RedriveView:
         view = lookup.replay(tx, actor, redrive_id, lock=True)
-        if view.standing(now) is not State.PLANNED:
+        if view.standing(now) is not ReplayState.PLANNED:
             raise Conflict(
                 f"cannot approve or reject: the plan is {view.standing(now)}",
                 param="id",
@@ -466,11 +466,13 @@ def _id(prefix: str, raw: bytes | None) -> str | None:
     return None if raw is None else to_text(prefix, bytes(raw))
 
 
-def _resend_items(tx: Tx, view: RedriveView, after: int, limit: int) -> tuple[list[Item], str | None]:
+def _resend_items(tx: Tx, view: RedriveView, after: int, limit: int) -> tuple[list[ReplayItem], str | None]:
     """Return the page that follows a resend's first ``after`` items, and the next page's cursor."""
     rows = tx.rows(sql("resend_items"), (view.number, after, limit))
     items = [
-        Item(_id("dlv", delivery), state, why, at, False, event, original, *resends.origin(tx, event, destination))
+        ReplayItem(
+            _id("dlv", delivery), state, why, at, False, event, original, *resends.origin(tx, event, destination)
+        )
         for event, destination, original, delivery, state, why, at in rows
     ]
     return items, f".{after + limit}" if after + limit < view.selected else None
@@ -521,7 +523,7 @@ def _matches_digest(tx: Tx, view: RedriveView) -> bool:
     return digest_of(letters[::-1]) == view.digest
 
 
-def why_not_again(standing: LetterStanding | None) -> str | None:
+def why_not_again(standing: DeadLetterStatus | None) -> str | None:
     """Return the reason to skip a planned dead letter, or None if it can be replayed.
 
     ``standing`` is None if ledger retention has deleted the dead letter.

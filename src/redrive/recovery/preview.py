@@ -15,22 +15,29 @@ from redrive.domain.delivery import DeadLetterState, Disposition
 from redrive.domain.effect import Ambiguity
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import Category
-from redrive.domain.recovery import MAX_GENERATIONS, Facts, LeftOut, left_out
+from redrive.domain.recovery import MAX_GENERATIONS, ExclusionReason, ReplayEligibility, left_out
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gate_names as names
 from redrive.ledger.limits import pauses
 from redrive.ledger.queries import timeline
-from redrive.ledger.queries.criteria import CHOOSING, NO_DESTINATION, NOWHERE, DeadFilter, Explicit, refuse_empty
+from redrive.ledger.queries.criteria import (
+    CHOOSING,
+    NO_DESTINATION,
+    NOWHERE,
+    DeadLetterFilter,
+    ExplicitEmpty,
+    refuse_empty,
+)
 from redrive.ledger.records import DeadLetterView, DeliveryView, Record
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet
 from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tables import foreign_letters, redrives
-from redrive.ledger.tables.foreign_letters import ForeignLetter
+from redrive.ledger.tables.foreign_letters import ImportedDeadLetter
 from redrive.ledger.tables.policies import policy_of
 from redrive.ledger.tx import Tx, int_array
-from redrive.recovery.evidence import Died, Evidence, evidence, without_change
+from redrive.recovery.evidence import FailureBaseline, PreflightResult, evidence, without_change
 
 MOST: Final = 1_000_000
 """Maximum number of dead letters in a plan."""
@@ -38,10 +45,10 @@ NAMED: Final = 20
 """Maximum number of already applied deliveries that a preview lists by ID, so that an operator can close them."""
 _PAGE: Final = 1000
 _WHY_NOT_DEAD: Final = {
-    Disposition.WAITING.label: LeftOut.UNDER_WAY,
-    Disposition.LEASED.label: LeftOut.UNDER_WAY,
-    Disposition.DELIVERED.label: LeftOut.DELIVERED,
-    Disposition.NO_OP.label: LeftOut.DELIVERED,
+    Disposition.WAITING.label: ExclusionReason.UNDER_WAY,
+    Disposition.LEASED.label: ExclusionReason.UNDER_WAY,
+    Disposition.DELIVERED.label: ExclusionReason.DELIVERED,
+    Disposition.NO_OP.label: ExclusionReason.DELIVERED,
 }
 
 
@@ -60,7 +67,7 @@ class Selection:
         InvalidInput: ``deliveries`` or a filter value is empty.
     """
 
-    filter: DeadFilter = field(default_factory=DeadFilter)
+    filter: DeadLetterFilter = field(default_factory=DeadLetterFilter)
     deliveries: tuple[str, ...] | None = None
     doubts_settled: bool = False
     generations: int = MAX_GENERATIONS
@@ -76,7 +83,7 @@ class Selection:
 
     def as_dict(self) -> dict[str, Any]:
         """Return the stored form, omitting unset fields. Delivery IDs become a count, since the plan lists them."""
-        shown: dict[str, Any] = {each.name: getattr(self.filter, each.name) for each in fields(DeadFilter)}
+        shown: dict[str, Any] = {each.name: getattr(self.filter, each.name) for each in fields(DeadLetterFilter)}
         if self.deliveries:
             shown = {"deliveries": len(self.deliveries)}
         shown |= {"doubts_settled": self.doubts_settled or None, "generations": self.generations}
@@ -88,17 +95,17 @@ class Selection:
 
         ``named`` holds the remaining delivery IDs. Return None if the selection was by ID and none remain.
         """
-        chosen = {each.name: stored[each.name] for each in fields(DeadFilter) if each.name in stored}
+        chosen = {each.name: stored[each.name] for each in fields(DeadLetterFilter) if each.name in stored}
         chosen |= {"state": DeadLetterState.OPEN, "deliveries": None}
-        chosen |= {name: Explicit(value) for name, value in chosen.items() if value == ""}
+        chosen |= {name: ExplicitEmpty(value) for name, value in chosen.items() if value == ""}
         if "deliveries" in stored and not named:
             return None
         how = bool(stored.get("doubts_settled")), stored.get("generations", MAX_GENERATIONS)
-        return cls(DeadFilter(**chosen), tuple(named) if "deliveries" in stored else None, *how)
+        return cls(DeadLetterFilter(**chosen), tuple(named) if "deliveries" in stored else None, *how)
 
 
 @dataclass(frozen=True, slots=True)
-class Group(Record):
+class PreviewGroup(Record):
     """Preview counts for one combination of destination and last failure category."""
 
     destination: str
@@ -113,12 +120,12 @@ class Group(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Survey(Record):
+class PlanPreview(Record):
     """A read-only preview of a replay."""
 
-    groups: tuple[Group, ...]
+    groups: tuple[PreviewGroup, ...]
     left_out: Mapping[str, int]
-    """Number of excluded deliveries for each :class:`~redrive.domain.recovery.LeftOut` reason."""
+    """Number of excluded deliveries for each :class:`~redrive.domain.recovery.ExclusionReason` reason."""
     tenants: tuple[str, ...]
     """The first 100 tenants in the selection, including those with no eligible delivery."""
     oldest_at: int | None
@@ -127,7 +134,7 @@ class Survey(Record):
     """IDs of the newest and oldest eligible deliveries, and of one that may have taken effect."""
     digest: str
     """Hash of the eligible deliveries and of whether each may have taken effect."""
-    evidence: tuple[Evidence, ...]
+    evidence: tuple[PreflightResult, ...]
     causes: tuple[str, ...]
     destinations: tuple[str, ...] = ()
     """Destination names of eligible deliveries, with the tenant if ambiguous. Handler names for jobs without one."""
@@ -139,7 +146,7 @@ class Survey(Record):
     """IDs of the newest deliveries that are excluded because they took effect."""
     letters: tuple[tuple[int, int, bool], ...] = ()
     """(dead letter number, delivery seq, may have taken effect) for each eligible delivery, newest first."""
-    died: tuple[Died, ...] = ()
+    died: tuple[FailureBaseline, ...] = ()
     """Baselines used for the pre-flight checks."""
     ambiguities: Mapping[str, int] = field(default_factory=dict)
     """Number of eligible deliveries for each :class:`~redrive.domain.effect.Ambiguity`."""
@@ -176,7 +183,9 @@ def digest_of(letters: Iterable[tuple[str, int, bool]]) -> str:
     return hashlib.sha256(text.encode()).hexdigest()
 
 
-def survey(ledger: Ledger, selection: Selection, actor: str, besides: int = 0, *, unpaused: bool = False) -> Survey:
+def survey(
+    ledger: Ledger, selection: Selection, actor: str, besides: int = 0, *, unpaused: bool = False
+) -> PlanPreview:
     """Build the replay preview for a selection.
 
     ``unpaused`` ignores pauses. ``besides`` is the number of a replay to compare with: its own items stay eligible.
@@ -209,7 +218,9 @@ def chosen(tx: Tx, selection: Selection, actor: str) -> Iterator[list[tuple[int,
             return
 
 
-def not_dead(tx: Tx, selection: Selection, dead: Container[int]) -> Iterator[tuple[LeftOut, DeliveryView | None]]:
+def not_dead(
+    tx: Tx, selection: Selection, dead: Container[int]
+) -> Iterator[tuple[ExclusionReason, DeliveryView | None]]:
     """Yield (exclusion reason, delivery) for each listed delivery whose seq is not in ``dead``.
 
     The delivery is None if ledger retention has deleted it.
@@ -220,7 +231,7 @@ def not_dead(tx: Tx, selection: Selection, dead: Container[int]) -> Iterator[tup
         if seq in dead:
             continue
         view = timeline.show(tx, seq) if tx.rows(sql("stands"), (seq,)) else None
-        yield _WHY_NOT_DEAD.get("" if view is None else view.disposition, LeftOut.CLOSED), view
+        yield _WHY_NOT_DEAD.get("" if view is None else view.disposition, ExclusionReason.CLOSED), view
 
 
 def check_names(tx: Tx, selection: Selection, actor: str) -> None:
@@ -236,21 +247,21 @@ def check_names(tx: Tx, selection: Selection, actor: str) -> None:
 
 
 class _PreviewBuilder:
-    """Builds a :class:`Survey` in one pass over the selected dead letters."""
+    """Builds a :class:`PlanPreview` in one pass over the selected dead letters."""
 
     def __init__(self, ledger: Ledger, tx: Tx, selection: Selection, actor: str, besides: int, unpaused: bool) -> None:
         self.tx, self.selection, self.actor, self.besides = tx, in_scope(tx, selection, actor), actor, besides
         self.now = ledger.estimate()
         self.destinations = {row.destination_id: row for row in registry.listed(tx, None)}
         self.names = names.labels(tx, None if sees_all(actor) else tenants_of(actor))
-        self.board = pauses.Board() if unpaused else pauses.board(tx, self.now)
+        self.board = pauses.ActivePauses() if unpaused else pauses.board(tx, self.now)
         self.workers = [worker for worker in fleet.workers(tx, self.now) if not worker.silent]
         self.served = {route for worker in self.workers for route in worker.routes}
         self.queues = foreign_letters.queues(tx)
-        self.imported: dict[int, ForeignLetter] = {}
+        self.imported: dict[int, ImportedDeadLetter] = {}
         """The imported dead letters of the current page, by seq."""
         self.counts: dict[tuple[str, str], Counter[str]] = {}
-        self.why: Counter[LeftOut] = Counter()
+        self.why: Counter[ExclusionReason] = Counter()
         self.ambiguities: Counter[str] = Counter()
         self.tenants: dict[str, None] = {}
         self.event_types: dict[str, None] = {}
@@ -275,7 +286,7 @@ class _PreviewBuilder:
         self.first: DeadLetterView | None = None
         self.last: DeadLetterView | None = None
 
-    def survey(self) -> Survey:
+    def survey(self) -> PlanPreview:
         for page in chosen(self.tx, self.selection, self.actor):
             self._add_page(page)
             if len(self.letters) > MOST:
@@ -320,15 +331,17 @@ class _PreviewBuilder:
                 group = view.destination, view.last_category or view.disposition
                 self.counts.setdefault(group, Counter())["matches"] += 1
 
-    def _result(self) -> Survey:
+    def _result(self) -> PlanPreview:
         groups = sorted(self.counts.items(), key=lambda item: (-item[1]["matches"], item[0]))
         recognise = set[str]()
         if not isinstance(self.actor, Actor) or self.actor.event_types is None:  # the data covers all event types
             recognise = {to for to, since in self.doubted.items() if registry.recognised(self.tx, to, since)}
         died = tuple(self._died())
-        return Survey(
+        return PlanPreview(
             groups=tuple(
-                Group(to, category, n["matches"], n["matches"] - n["again"], n["again"], n["in_doubt"], to in recognise)
+                PreviewGroup(
+                    to, category, n["matches"], n["matches"] - n["again"], n["again"], n["in_doubt"], to in recognise
+                )
                 for (to, category), n in groups
             ),
             left_out={why.value: count for why, count in self.why.most_common()},
@@ -354,7 +367,7 @@ class _PreviewBuilder:
         self.event_types.setdefault(letter.event_type or "")
         policy = policy_of(self.tx, int(letter.policy_version))
         registered = self.destinations.get(letter.destination)
-        facts = Facts(
+        facts = ReplayEligibility(
             effect=letter.effect,
             generation=returns,
             elsewhere=elsewhere,
@@ -364,7 +377,7 @@ class _PreviewBuilder:
             recognised=not runs_user_code(letter.handler) or letter.ambiguity == Ambiguity.IDEMPOTENT,
         )
         if registered is not None and registered.removed:
-            facts = facts._replace(obstacle=LeftOut.DESTINATION_REMOVED)
+            facts = facts._replace(obstacle=ExclusionReason.DESTINATION_REMOVED)
         imported = self.imported.get(seq)
         if imported is not None:
             facts = self._with_import(facts, letter, imported)
@@ -373,7 +386,7 @@ class _PreviewBuilder:
         count["matches"] += 1
         if why is not None:
             self.why[why] += 1
-            if why is LeftOut.APPLIED and len(self.applied) < NAMED:
+            if why is ExclusionReason.APPLIED and len(self.applied) < NAMED:
                 self.applied.append(letter.delivery)
             return
         doubt = letter.ambiguous
@@ -396,25 +409,27 @@ class _PreviewBuilder:
             since = self.doubted.get(letter.destination, letter.first_queued_at)
             self.doubted[letter.destination] = min(since, letter.first_queued_at)
 
-    def _with_import(self, facts: Facts, letter: DeadLetterView, imported: ForeignLetter) -> Facts:
+    def _with_import(
+        self, facts: ReplayEligibility, letter: DeadLetterView, imported: ImportedDeadLetter
+    ) -> ReplayEligibility:
         """Add the facts about an imported message: its earlier replays, its expiry and its origin's settings."""
         origin = foreign_letters.origin_of(self.queues, letter.destination, imported.origin)
         wants_copies = self.selection.deliveries or self.selection.filter.category == Category.POSSIBLE_COPY
         obstacle = None
         if origin is None:
-            obstacle = LeftOut.UNKNOWN_ORIGIN
+            obstacle = ExclusionReason.UNKNOWN_ORIGIN
         elif imported.expires_at is not None and imported.expires_at <= self.now:
-            obstacle = LeftOut.TASK_EXPIRED
+            obstacle = ExclusionReason.TASK_EXPIRED
         elif letter.category == Category.POSSIBLE_COPY and not wants_copies:
-            obstacle = LeftOut.POSSIBLE_COPY
+            obstacle = ExclusionReason.POSSIBLE_COPY
         idempotent = origin is not None and bool(origin.idempotent)
         return facts._replace(generation=facts.generation + imported.replays, recognised=idempotent, obstacle=obstacle)
 
-    def _died(self) -> Iterator[Died]:
+    def _died(self) -> Iterator[FailureBaseline]:
         for destination, newest_at in sorted(self.died.items()):
             handlers = sorted(self.handlers[destination])
             failed_in = {handler: sorted(self.failed_in.get(handler, ()), key=str) for handler in handlers}
-            yield Died(destination, self._name(destination), newest_at, failed_in)
+            yield FailureBaseline(destination, self._name(destination), newest_at, failed_in)
 
     def _name(self, destination: str) -> str:
         """Return a destination's unique display name, or the handler names for jobs without a destination."""

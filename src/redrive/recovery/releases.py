@@ -18,7 +18,7 @@ from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, get, operation, post
 from redrive.domain.actor import Role, tenants_of
 from redrive.domain.gates import Rate
-from redrive.domain.release import Progress, State
+from redrive.domain.release import ReplayProgress, ReplayState
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, LedgerBusy, NotFound
 from redrive.ledger.base import Ledger
@@ -34,7 +34,7 @@ from redrive.recovery.access import check_mended, check_person
 from redrive.recovery.evidence import unmended
 from redrive.recovery.obstacles import Obstacle, Scanner, describe
 from redrive.recovery.plans import audit_facts, begin_release
-from redrive.recovery.steps import LOOK_S, Stepped, halt, set_state, step, take_back
+from redrive.recovery.steps import LOOK_S, StepResult, halt, set_state, step, take_back
 
 _LOCKED_S: Final = 1.0
 """How long a halt waits for deliveries that other transactions have locked."""
@@ -43,7 +43,7 @@ _RETRY_S: Final = 0.02
 
 
 @dataclass(frozen=True, slots=True)
-class Reason(Record):
+class ReplayReasonCount(Record):
     """The number of deliveries in a replay that failed again or were skipped for one reason."""
 
     state: str
@@ -61,7 +61,7 @@ class Releases:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
         self._scanner = Scanner()
-        self._advanced: dict[str, Progress] = {}
+        self._advanced: dict[str, ReplayProgress] = {}
         """Each replay's progress at the last call of :meth:`advance`."""
 
     # Operator actions
@@ -85,7 +85,7 @@ class Releases:
 
         def write(tx: Tx, now: int) -> RedriveView:
             view = self._locked(tx, redrive_id, actor)
-            if view.standing(now) is not State.PLANNED:
+            if view.standing(now) is not ReplayState.PLANNED:
                 raise Conflict(
                     f"cannot start: the replay is {view.standing(now)}", param="id", hint=f"redrive plan show {view.id}"
                 )
@@ -138,7 +138,7 @@ class Releases:
         halted: dict[str, set[int]] = {}
         busy: LedgerBusy | None = None
         for redrive_id, state in self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live"))):
-            if state == State.RELEASING:
+            if state == ReplayState.RELEASING:
                 try:
                     halted[redrive_id] = self._stop(redrive_id, reason, actor)
                 except (Conflict, NotFound):
@@ -148,7 +148,9 @@ class Releases:
         self._take_back(halted)
         if busy is not None:
             raise busy
-        if any(lookup.shares_replay(actor, view) and not lookup.sees_replay(actor, view) for view in self.going_out()):
+        if any(
+            lookup.shares_replay(actor, view) and not lookup.sees_replay(actor, view) for view in self.list_running()
+        ):
             hint = "ask an unrestricted operator to halt it"
             if tenants := tenants_of(actor):
                 hint += f", or stop your deliveries: redrive pause --tenant {shlex.quote(min(tenants))} --reason ..."
@@ -165,7 +167,7 @@ class Releases:
 
         def write(tx: Tx, now: int) -> set[int]:
             view = self._locked(tx, redrive_id, actor)
-            if view.state is not State.RELEASING:
+            if view.state is not ReplayState.RELEASING:
                 raise Conflict(f"nothing to halt: the replay is {view.standing(now)}", param="id")
             return halt(tx, now, view, actor, reason)
 
@@ -213,7 +215,7 @@ class Releases:
 
         def write(tx: Tx, now: int) -> RedriveView:
             view = self._locked(tx, redrive_id, actor)
-            if view.standing(now) is not State.HALTED:
+            if view.standing(now) is not ReplayState.HALTED:
                 raise Conflict(f"cannot resume: the replay is {view.standing(now)}", param="id")
             if not view.may_resume(now):
                 raise Conflict(
@@ -224,7 +226,7 @@ class Releases:
             if rate is not None:
                 self._pace(tx, view, rate)
             tx.run(sql("redrive_resumed"), (view.number,))
-            set_state(tx, now, view, State.RELEASING, actor, reason, "redrive.resume", rate)
+            set_state(tx, now, view, ReplayState.RELEASING, actor, reason, "redrive.resume", rate)
             return redrives.found(tx, redrive_id)
 
         return self._ledger.transact_sync(write, "operator")
@@ -273,20 +275,20 @@ class Releases:
             view = self._locked(tx, redrive_id, actor)
             if view.standing(now).over:
                 raise Conflict(f"nothing to end: the replay is {view.standing(now)}", param="id")
-            set_state(tx, now, view, State.ENDED, actor, reason, "redrive.end")
-            others = halting.withdraw(tx, now, view, State.ENDED, actor, reason)
-            tx.run(sql("redrive_end"), (view.number, State.ENDED, now))
+            set_state(tx, now, view, ReplayState.ENDED, actor, reason, "redrive.end")
+            others = halting.withdraw(tx, now, view, ReplayState.ENDED, actor, reason)
+            tx.run(sql("redrive_end"), (view.number, ReplayState.ENDED, now))
             return others
 
         self._take_back({redrive_id: self._ledger.transact_sync(write, "operator")})
         return self._ledger.read_sync(lambda tx: redrives.found(tx, redrive_id))
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
-    def going_out(self, *, actor: str = "library") -> Sequence[RedriveView]:
+    def list_running(self, *, actor: str = "library") -> Sequence[RedriveView]:
         """List the running replays that ``actor`` may access, oldest first."""
 
         def query(tx: Tx) -> list[RedriveView]:
-            live = [text_id for text_id, state in tx.rows(sql("redrive_live")) if state == State.RELEASING]
+            live = [text_id for text_id, state in tx.rows(sql("redrive_live")) if state == ReplayState.RELEASING]
             return [
                 view for view in (redrives.found(tx, text_id) for text_id in live) if lookup.sees_replay(actor, view)
             ]
@@ -294,13 +296,13 @@ class Releases:
         return self._ledger.read_sync(query)
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE, get("/redrives/{redrive}/reasons", "list_redrive_reasons"))
-    def reasons(self, redrive_id: str, *, actor: str = "library") -> Sequence[Reason]:
+    def reasons(self, redrive_id: str, *, actor: str = "library") -> Sequence[ReplayReasonCount]:
         """Count a replay's failed and skipped deliveries by reason, most frequent first."""
 
-        def query(tx: Tx) -> list[Reason]:
+        def query(tx: Tx) -> list[ReplayReasonCount]:
             steady(tx)
             rows = tx.rows(sql("redrive_reasons"), (lookup.replay(tx, actor, redrive_id).number,))
-            return [Reason(state, why or "", count, at) for state, why, count, at in rows]
+            return [ReplayReasonCount(state, why or "", count, at) for state, why, count, at in rows]
 
         return self._ledger.read_sync(query)
 
@@ -318,7 +320,7 @@ class Releases:
 
         def query(tx: Tx) -> list[Obstacle]:
             view = lookup.replay(tx, actor, redrive_id)
-            return describe(tx, now, view) if view.state is State.RELEASING else []
+            return describe(tx, now, view) if view.state is ReplayState.RELEASING else []
 
         return self._ledger.read_sync(query)
 
@@ -409,7 +411,7 @@ class Releases:
             seen(view)
             if view.released != released:
                 released, end = view.released, time.monotonic() + wait_s
-            settled = not view.progress.under_way and view.state is not State.RELEASING
+            settled = not view.progress.under_way and view.state is not ReplayState.RELEASING
             if settled or stop.is_set() or time.monotonic() >= end:
                 return view
             stop.wait(min(pause, LOOK_S, max(0.0, end - time.monotonic())))
@@ -418,5 +420,5 @@ class Releases:
         """Advance a replay by one transaction and return the seconds until the next step is due."""
         return self._step(redrive_id).pause_s
 
-    def _step(self, redrive_id: str) -> Stepped:
+    def _step(self, redrive_id: str) -> StepResult:
         return self._ledger.transact_sync(lambda tx, now: step(tx, now, redrive_id, self._scanner), "operator")

@@ -14,10 +14,10 @@ from typing import Any, Final, NamedTuple
 from redrive.access import lookup
 from redrive.domain.actor import event_types_of, sees
 from redrive.domain.delivery import Disposition
-from redrive.domain.effect import Verdict
+from redrive.domain.effect import EffectVerdict
 from redrive.domain.event_filter import filter_matches
 from redrive.domain.handlers import WEBHOOK
-from redrive.domain.recovery import LeftOut
+from redrive.domain.recovery import ExclusionReason
 from redrive.domain.units import warn_of_unix_seconds
 from redrive.errors import InvalidInput
 from redrive.ledger.limits import pauses
@@ -30,10 +30,10 @@ from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tables import resends
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tables.redrives import RedriveView
-from redrive.ledger.tables.resends import Copy, StoredEvent
+from redrive.ledger.tables.resends import ResendItem, StoredEvent
 from redrive.ledger.tx import Tx
-from redrive.recovery.obstacles import Candidate
-from redrive.recovery.preview import LISTED, MOST, Group, Survey, digest_of
+from redrive.recovery.obstacles import ReleaseCandidate
+from redrive.recovery.preview import LISTED, MOST, PlanPreview, PreviewGroup, digest_of
 
 FILTERS: Final = ("tenant", "destination", "event_type", "event_id", "since", "until")
 OVERRIDES: Final = ("include_received", "doubts_settled")
@@ -95,10 +95,10 @@ class Resend:
 
 
 @dataclass(frozen=True, slots=True)
-class ResendSurvey(Survey):
+class ResendPlanPreview(PlanPreview):
     """A preview of a resend. Each group's category is an event type, and times are times of acceptance."""
 
-    copies: tuple[Copy, ...] = ()
+    copies: tuple[ResendItem, ...] = ()
     """The deliveries to create, oldest first."""
 
     @property
@@ -108,7 +108,7 @@ class ResendSurvey(Survey):
 
     def as_dict(self) -> dict[str, Any]:
         """Return a JSON-serializable summary, without ``copies``."""
-        shown = Survey.as_dict(replace(self, copies=()))
+        shown = PlanPreview.as_dict(replace(self, copies=()))
         del shown["copies"]
         return {**shown, "selected": self.selected}
 
@@ -116,11 +116,11 @@ class ResendSurvey(Survey):
 class _Match(NamedTuple):
     """An event or delivery that matches a selection."""
 
-    copy: Copy
+    copy: ResendItem
     tenant: str
     event_type: str
     accepted_at: int
-    excluded: LeftOut | None
+    excluded: ExclusionReason | None
 
 
 class _Targets:
@@ -133,61 +133,61 @@ class _Targets:
         self.rows: dict[str, DestinationRow] = {}
         self._filters: dict[str, list[str]] = {}
 
-    def refuses(self, copy: Copy, event_type: str) -> LeftOut | None:
+    def refuses(self, copy: ResendItem, event_type: str) -> ExclusionReason | None:
         """Load a destination into :attr:`rows`, and return the reason that it must not get an event, if any."""
         destination = copy.destination
         if destination not in self.rows:
             row = registry.find(self._tx, destination)
             if row is None or row.removed:
-                return LeftOut.DESTINATION_REMOVED
+                return ExclusionReason.DESTINATION_REMOVED
             self.rows[destination] = row
             self._filters[destination] = registry.filters_of(self._tx, destination) or ["*"]
         if not any(filter_matches(text, event_type) for text in self._filters[destination]):
-            return LeftOut.UNSUBSCRIBED
+            return ExclusionReason.UNSUBSCRIBED
         return self._duplicate(copy) if copy.original is None else None
 
-    def _duplicate(self, copy: Copy) -> LeftOut | None:
+    def _duplicate(self, copy: ResendItem) -> ExclusionReason | None:
         """Return the reason to exclude a backfilled event that the receiver got through another destination."""
         if self._selection.get("include_received"):
             return None
         if copy.destination not in self._receipts:
             self._receipts[copy.destination] = Receipts(self._tx, self.rows[copy.destination])
         verdict = self._receipts[copy.destination].verdict(copy.event)
-        if verdict is Verdict.IN_DOUBT and not self._selection.get("doubts_settled"):
-            return LeftOut.IN_DOUBT
-        return LeftOut.ALREADY_RECEIVED if verdict is Verdict.APPLIED else None
+        if verdict is EffectVerdict.IN_DOUBT and not self._selection.get("doubts_settled"):
+            return ExclusionReason.IN_DOUBT
+        return ExclusionReason.ALREADY_RECEIVED if verdict is EffectVerdict.APPLIED else None
 
-    def check(self, copy: Copy) -> StoredEvent | LeftOut:
+    def check(self, copy: ResendItem) -> StoredEvent | ExclusionReason:
         """Return a planned item's event, or the reason to skip the item."""
         event = resends.find_event(self._tx, copy)
         if event is None:
-            return LeftOut.PAYLOAD_DELETED
+            return ExclusionReason.PAYLOAD_DELETED
         if copy.original is None and event.has_delivery:
-            return LeftOut.ALREADY_SENT
+            return ExclusionReason.ALREADY_SENT
         return self.refuses(copy, event.event_type) or event
 
 
-def digest(copies: Iterable[Copy]) -> str:
+def digest(copies: Iterable[ResendItem]) -> str:
     """Hash a resend's events and destinations, given oldest first."""
     return digest_of((f"{copy.event}>{copy.destination}", 0, False) for copy in copies)
 
 
 def survey(
     tx: Tx, now: int, selection: Resend, actor: str, besides: int = 0, *, unpaused: bool = False
-) -> ResendSurvey:
+) -> ResendPlanPreview:
     """Preview a resend. The items of the resend numbered ``besides`` stay eligible, and ``unpaused`` ignores pauses."""
-    targets, board = _Targets(tx, selection.as_dict()), pauses.Board() if unpaused else pauses.board(tx, now)
+    targets, board = _Targets(tx, selection.as_dict()), pauses.ActivePauses() if unpaused else pauses.board(tx, now)
     elsewhere = set(map(tuple, tx.rows(sql("resend_planned"), (now, besides))))
 
-    def exclusion(match: _Match) -> LeftOut | None:
+    def exclusion(match: _Match) -> ExclusionReason | None:
         destination = match.copy.destination
         if why := match.excluded or targets.refuses(match.copy, match.event_type):
             return why
         if (match.copy.event, destination) in elsewhere:
-            return LeftOut.ELSEWHERE
+            return ExclusionReason.ELSEWHERE
         if not targets.rows[destination].enabled:
-            return LeftOut.DESTINATION_DISABLED
-        return LeftOut.PAUSED if board.over(WEBHOOK, destination, match.tenant) else None
+            return ExclusionReason.DESTINATION_DISABLED
+        return ExclusionReason.PAUSED if board.over(WEBHOOK, destination, match.tenant) else None
 
     # Keyed by event and destination, so that an event that was resent before is still sent only once.
     eligible: dict[tuple[str, str], _Match] = {}
@@ -208,8 +208,10 @@ def survey(
     ordered = sorted(eligible.values(), key=lambda match: -match.accepted_at)[::-1]
     included = Counter((match.copy.destination, match.event_type) for match in ordered)
     copies, matched = tuple(match.copy for match in ordered), included + excluded
-    return ResendSurvey(
-        groups=tuple(Group(*key, count, excluded[key], included[key], 0) for key, count in matched.most_common()),
+    return ResendPlanPreview(
+        groups=tuple(
+            PreviewGroup(*key, count, excluded[key], included[key], 0) for key, count in matched.most_common()
+        ),
         left_out=dict(reasons.most_common()),
         tenants=tuple(sorted(tenants))[:LISTED],
         oldest_at=ordered[0].accepted_at if ordered else None,
@@ -249,8 +251,14 @@ def _matches(tx: Tx, selection: Resend, actor: str) -> Iterator[_Match]:
     )
     if selection.backfill and target is not None:
         for event in events.backfill(tx, filters, target.tenant, target.destination_id):
-            why = LeftOut.ALREADY_SENT if event.was_sent else LeftOut.PAYLOAD_DELETED if event.is_purged else None
-            copy = Copy(event.id, target.destination_id, None)
+            why = (
+                ExclusionReason.ALREADY_SENT
+                if event.was_sent
+                else ExclusionReason.PAYLOAD_DELETED
+                if event.is_purged
+                else None
+            )
+            copy = ResendItem(event.id, target.destination_id, None)
             yield _Match(copy, target.tenant, event.event_type, event.accepted_at, why)
         return
     after = None
@@ -270,9 +278,13 @@ def _of_delivery(view: DeliveryView) -> _Match:
             param="deliveries",
             hint="enqueue the job again with a new key",
         )
-    why = None if view.disposition in (Disposition.DELIVERED.label, Disposition.NO_OP.label) else LeftOut.NOT_DELIVERED
+    why = (
+        None
+        if view.disposition in (Disposition.DELIVERED.label, Disposition.NO_OP.label)
+        else ExclusionReason.NOT_DELIVERED
+    )
     return _Match(
-        Copy(view.event_id, view.destination, view.id), view.tenant, view.event_type, view.first_queued_at, why
+        ResendItem(view.event_id, view.destination, view.id), view.tenant, view.event_type, view.first_queued_at, why
     )
 
 
@@ -286,17 +298,17 @@ def in_scope(selection: Resend, actor: str) -> Resend:
     return replace(selection, tenant=min(covered))
 
 
-def freeze(tx: Tx, now: int, *, number: int, copies: Sequence[Copy], after: int) -> None:
+def freeze(tx: Tx, now: int, *, number: int, copies: Sequence[ResendItem], after: int) -> None:
     """Store a batch of a plan's items, following the first ``after`` items."""
     items = [(position, *copy) for position, copy in enumerate(copies, after + 1)]
     tx.run(sql("resend_items_insert"), (number, json.dumps(items)))
 
 
 def changes(tx: Tx, now: int, view: RedriveView, actor: str) -> tuple[Mapping[str, int], Mapping[str, int], int]:
-    """Compare a plan with the ledger, and return the fields of :class:`~redrive.recovery.plans.Difference`."""
+    """Compare a plan with the ledger, and return the fields of :class:`~redrive.recovery.plans.PlanDiff`."""
     targets, planned = _Targets(tx, view.selection), dict(resends.planned(tx, view))
     checked = (targets.check(copy) for copy, state in planned.items() if state == "to_go")
-    gone = dict(Counter(result.value for result in checked if isinstance(result, LeftOut)))
+    gone = dict(Counter(result.value for result in checked if isinstance(result, ExclusionReason)))
     if "deliveries" in view.selection:
         return gone, {}, 0
     selection = Resend(**{name: value for name, value in view.selection.items() if name != "resend"})
@@ -304,14 +316,14 @@ def changes(tx: Tx, now: int, view: RedriveView, actor: str) -> tuple[Mapping[st
     return gone, current.left_out, sum(copy not in planned for copy in current.copies)
 
 
-def release(tx: Tx, now: int, view: RedriveView, items: Sequence[Candidate]) -> int:
+def release(tx: Tx, now: int, view: RedriveView, items: Sequence[ReleaseCandidate]) -> int:
     """Create a delivery for each item that is still eligible, and return the count."""
     resends.lock_events(tx, (item.event for item in items))
     targets, created = _Targets(tx, view.selection), 0
     at = max(now, view.decided_at or 0)  # this transaction may be older than the resume that it waited for
     for item in items:
-        result = targets.check(Copy(item.event, item.destination, item.original))
-        if isinstance(result, LeftOut):
+        result = targets.check(ResendItem(item.event, item.destination, item.original))
+        if isinstance(result, ExclusionReason):
             tx.post(sql("resend_item_set"), (view.number, item.number, "skipped", result.value, at, 0))
             continue
         seq = resends.insert(tx, now, view, result, targets.rows[item.destination], item.original)

@@ -15,8 +15,8 @@ from redrive.domain import gates
 from redrive.domain.delivery import DeadLetterState
 from redrive.domain.gates import GateKind, Rate
 from redrive.domain.identity import replay_id
-from redrive.domain.recovery import LeftOut, budget
-from redrive.domain.release import Progress, State, fails_too_often, may_go
+from redrive.domain.recovery import ExclusionReason, budget
+from redrive.domain.release import ReplayProgress, ReplayState, fails_too_often, may_go
 from redrive.ledger.lifecycle import halt as halting
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations as registry
@@ -26,7 +26,7 @@ from redrive.ledger.tables.policies import policy_of
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx, int_array
 from redrive.recovery import obstacles, resend
-from redrive.recovery.obstacles import Candidate, Scanner
+from redrive.recovery.obstacles import ReleaseCandidate, Scanner
 from redrive.recovery.plans import audit_facts, why_not_again
 
 ENGINE: Final = "redrive"
@@ -37,27 +37,27 @@ LOOK_S: Final = 0.5
 """Seconds between checks for outcomes while deliveries remain to be queued."""
 _REST_S: Final = 5.0
 """Seconds between checks for outcomes after all deliveries are queued."""
-_STOPPED: Final = (State.HALTED, State.ENDED)
+_STOPPED: Final = (ReplayState.HALTED, ReplayState.ENDED)
 
 
-class Stepped(NamedTuple):
+class StepResult(NamedTuple):
     """The result of a step."""
 
     pause_s: float
     """Seconds until the next step is due."""
-    progress: Progress
+    progress: ReplayProgress
     has_more: bool
     """Whether more deliveries can be queued without waiting for an outcome or a blocked destination."""
 
 
-def step(tx: Tx, now: int, redrive_id: str, scanner: Scanner) -> Stepped:
+def step(tx: Tx, now: int, redrive_id: str, scanner: Scanner) -> StepResult:
     """Advance a replay."""
     view = redrives.locked(tx, redrive_id)
     progress, resumed_from, reached, looked = redrives.settle(tx, now, view, _AT_ONCE)
     lately = progress.since(*resumed_from)
     watched = tx.rows(sql("foreign_watched"), (view.number, view.decided_at or 0))[0][0] if progress.under_way else 0
     full_ns, pause, has_more = view.full_ns, LOOK_S if progress.to_go else _REST_S, False
-    if view.state is State.RELEASING and progress.to_go:
+    if view.state is ReplayState.RELEASING and progress.to_go:
         progress, reached, full_ns, pause, has_more = _release_more(
             tx, now, view, progress, lately, reached, watched, scanner
         )
@@ -67,13 +67,13 @@ def step(tx: Tx, now: int, redrive_id: str, scanner: Scanner) -> Stepped:
     _conclude(tx, now, view, progress, lately, watched)
     if view.state in _STOPPED and progress.under_way and any(_count_unstarted(tx, view)):
         take_back(tx, now, redrive_id=redrive_id)  # a worker returned a delivery unstarted after the halt
-    return Stepped(0.0 if looked == _AT_ONCE else pause, progress, has_more)
+    return StepResult(0.0 if looked == _AT_ONCE else pause, progress, has_more)
 
 
-class _Released(NamedTuple):
+class _ReleaseProgress(NamedTuple):
     """A replay's progress after queuing a batch."""
 
-    progress: Progress
+    progress: ReplayProgress
     reached: int
     full_ns: int
     """Time at which the rate limit's token bucket is full again."""
@@ -86,12 +86,12 @@ def _release_more(
     tx: Tx,
     now: int,
     view: RedriveView,
-    progress: Progress,
-    lately: Progress,
+    progress: ReplayProgress,
+    lately: ReplayProgress,
     reached: int,
     watched: int,
     scanner: Scanner,
-) -> _Released:
+) -> _ReleaseProgress:
     """Queue as many deliveries as the canary, the rate limit and the replay's backlog allow."""
     full_ns, pause = view.full_ns, LOOK_S
     interval, burst = view.pace.interval_ns, view.pace.default_burst
@@ -115,31 +115,33 @@ def _release_more(
     if has_more:
         wanted = gates.refilled_at(full_ns, interval, burst, gates.chunk(interval, burst))
         pause = max(0.0, min((wanted - now) / 1e6, LOOK_S))
-    return _Released(progress, reached, full_ns, pause, has_more)
+    return _ReleaseProgress(progress, reached, full_ns, pause, has_more)
 
 
-def _conclude(tx: Tx, now: int, view: RedriveView, progress: Progress, lately: Progress, watched: int) -> None:
+def _conclude(
+    tx: Tx, now: int, view: RedriveView, progress: ReplayProgress, lately: ReplayProgress, watched: int
+) -> None:
     """Complete the replay if all its deliveries have finished, or halt it if too many have failed."""
-    if view.state not in (State.RELEASING, State.HALTED):
+    if view.state not in (ReplayState.RELEASING, ReplayState.HALTED):
         return
     if not progress.to_go:
         if not progress.under_way:
-            tx.run(sql("redrive_end"), (view.number, State.DONE, now))
+            tx.run(sql("redrive_end"), (view.number, ReplayState.DONE, now))
             after = audit_facts(digest=view.digest, **_counts(progress))
             append_audit(tx, now, ENGINE, "redrive.done", view.id, None, None, after)
-    elif view.state is State.RELEASING and fails_too_often(lately, view.canary, view.halt_percent, watched):
+    elif view.state is ReplayState.RELEASING and fails_too_often(lately, view.canary, view.halt_percent, watched):
         why = f"{lately.failed:,} of {lately.ended + watched:,} failed again, more than {view.halt_percent}%"
         halt(tx, now, view, ENGINE, why)
 
 
-def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[Candidate]) -> int:
+def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[ReleaseCandidate]) -> int:
     """Requeue each dead letter that can still be replayed, with a new retry budget, and return the count."""
     standing = {(one.letter, one.seq): one for one in redrives.lock_letters(tx, [row.number for row in rows])}
     # A halted replay keeps its claim on unsent deliveries. Between two running replays, the older one wins.
     elsewhere = {
         seq
         for seq, other, state in redrives.others(tx, now, view.number, [row.seq for row in rows])
-        if state == State.HALTED or (state == State.RELEASING and other < view.number)
+        if state == ReplayState.HALTED or (state == ReplayState.RELEASING and other < view.number)
     }
     registered = (registry.find(tx, destination) for destination in {row.destination for row in rows})
     removed = {one.destination_id for one in registered if one is not None and one.removed}
@@ -149,9 +151,9 @@ def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[Candidate]) -> i
     reopened: dict[tuple[int, int, int], list[int]] = {}
     for letter, seq, doubt, _, destination, *_ in rows:
         dead = standing.get((letter, seq))
-        why = why_not_again(dead) or (LeftOut.ELSEWHERE.value if seq in elsewhere else None)
+        why = why_not_again(dead) or (ExclusionReason.ELSEWHERE.value if seq in elsewhere else None)
         if destination in removed:
-            why = LeftOut.DESTINATION_REMOVED.value
+            why = ExclusionReason.DESTINATION_REMOVED.value
         items.setdefault(why, []).append(letter)
         if why is not None or dead is None:
             continue
@@ -196,15 +198,15 @@ def take_back(tx: Tx, now: int, *, redrive_id: str) -> set[int]:
 
 def halt(tx: Tx, now: int, view: RedriveView, actor: str, reason: str) -> set[int]:
     """Halt a replay and return the seqs of its deliveries that other transactions have locked."""
-    set_state(tx, now, view, State.HALTED, actor, reason, "redrive.halt")
-    return halting.withdraw(tx, now, view, State.HALTED, actor, reason)
+    set_state(tx, now, view, ReplayState.HALTED, actor, reason, "redrive.halt")
+    return halting.withdraw(tx, now, view, ReplayState.HALTED, actor, reason)
 
 
 def set_state(
     tx: Tx,
     now: int,
     view: RedriveView,
-    state: State,
+    state: ReplayState,
     actor: str,
     reason: str,
     action: str,
@@ -217,5 +219,5 @@ def set_state(
     append_audit(tx, now, actor, action, view.id, reason, before, after)
 
 
-def _counts(progress: Progress) -> dict[str, int]:
+def _counts(progress: ReplayProgress) -> dict[str, int]:
     return {name: value for name, value in progress._asdict().items() if name != "released"}

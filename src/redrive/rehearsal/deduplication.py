@@ -7,16 +7,18 @@ from collections.abc import Callable, Iterator
 from redrive.app import Redrive
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import Flag
-from redrive.rehearsal.report import Inconclusive, Report, Result, Status, evaluate, require
+from redrive.rehearsal.report import Inconclusive, RehearsalReport, RehearsalResult, RehearsalStatus, evaluate, require
 from redrive.webhooks import probe
 from redrive.webhooks.model import Destination
 from redrive.webhooks.observation import Response
 
 
-def send_twice(app: Redrive, destination: Destination, actor: str, show: Callable[[Result], None]) -> Report:
+def send_twice(
+    app: Redrive, destination: Destination, actor: str, show: Callable[[RehearsalResult], None]
+) -> RehearsalReport:
     """Send a test event, repeat it as a retry would, and interpret the responses. ``show`` receives each result."""
     lease = probe.new_lease(destination)
-    responses: list[probe.Tried] = []
+    responses: list[probe.ProbeResult] = []
 
     def send(attempt: int) -> str:
         request = lease._replace(attempt=attempt, fence=attempt)
@@ -41,16 +43,16 @@ def send_twice(app: Redrive, destination: Destination, actor: str, show: Callabl
     first = evaluate("accepted", "The receiver accepts a test event", original)
     show(first)
     name, title = "deduplicated", "The receiver recognizes the same event again"
-    if first.status is Status.PASSED:
+    if first.status is RehearsalStatus.PASSED:
         second = evaluate(name, title, duplicate)
     else:
-        second = Result(name, title, Status.SKIPPED, problem="the second request was not sent")
+        second = RehearsalResult(name, title, RehearsalStatus.SKIPPED, problem="the second request was not sent")
     show(second)
     subject = {"ledger": app.ledger.where, "environment": app.environment}
-    return Report(subject | {"tenant": destination.tenant, "destination": destination.name}, [first, second])
+    return RehearsalReport(subject | {"tenant": destination.tenant, "destination": destination.name}, [first, second])
 
 
-def _compare(first: probe.Tried, second: probe.Tried, *, header: str) -> Iterator[str]:
+def _compare(first: probe.ProbeResult, second: probe.ProbeResult, *, header: str) -> Iterator[str]:
     advice = "respond to duplicates with 2xx"
     if second.outcome.status == 409:
         advice += ", or set --duplicate-status 409 on the destination"
@@ -67,5 +69,5 @@ def _compare(first: probe.Tried, second: probe.Tried, *, header: str) -> Iterato
     )
 
 
-def _is_duplicate(tried: probe.Tried) -> bool:
+def _is_duplicate(tried: probe.ProbeResult) -> bool:
     return Flag.RECEIVER_DUPLICATE in tried.outcome.flags

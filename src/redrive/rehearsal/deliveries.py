@@ -6,33 +6,33 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
-from redrive.domain.delivery import Cause
+from redrive.domain.delivery import DeadLetterCause
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.outcome import Category, OutcomeKind
 from redrive.ledger.lifecycle.reap import reap_lease
 from redrive.ledger.queries import timeline
-from redrive.ledger.queries.criteria import DeadFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.rehearsal.names import TENANTS
 from redrive.rehearsal.receiver import WORKING, Behaviour
-from redrive.rehearsal.report import Failed, require
-from redrive.rehearsal.rig import POLICY, Rig, Sent
+from redrive.rehearsal.report import CheckFailed, require
+from redrive.rehearsal.rig import POLICY, RehearsalEvent, RehearsalHarness
 
 _RACES: Final = 12
 _SHORT_LEASE_S: Final = 5.0
 
 
-def delivery(rig: Rig) -> Iterator[str]:
+def delivery(rig: RehearsalHarness) -> Iterator[str]:
     """Register the destinations, start two workers and deliver one event."""
-    pauses = rig.app.operations.pausing.board()
+    pauses = rig.app.operations.pausing.active_pauses()
     for tenant in TENANTS:
         for pause in pauses.over(WEBHOOK, rig.point(WORKING, tenant).destination_id, tenant):
-            raise Failed(f"{pause.actor} paused deliveries ({pause.reason}); rehearse after redrive resume")
+            raise CheckFailed(f"{pause.actor} paused deliveries ({pause.reason}); rehearse after redrive resume")
     rig.start_workers(2)
     yield f"the receiver verified the signature of {rig.delivered(rig.publish('first')).id}"
     rig.finished(_rejected(rig))  # published now, so that it has the whole outage and replay in which to return
 
 
-def rejection(rig: Rig) -> Iterator[str]:
+def rejection(rig: RehearsalHarness) -> Iterator[str]:
     """Publish the rejected event again, and check that it was sent only once."""
     rig.point(WORKING)
     sent = _rejected(rig)
@@ -40,14 +40,16 @@ def rejection(rig: Rig) -> Iterator[str]:
     rig.delivered(rig.publish("after-rejection"))
     count = len(rig.receiver.requests(sent.key))
     require(count == 1, f"{sent.id} was sent {count} times although the receiver rejected it with 422")
-    letters = rig.app.operations.dead(DeadFilter(deliveries=[sent.id], cause=Cause.PERMANENT.value)).items
-    require(letters, f"{sent.id} has no open dead letter with the cause {Cause.PERMANENT}")
+    letters = rig.app.operations.dead_letters(
+        DeadLetterFilter(deliveries=[sent.id], cause=DeadLetterCause.PERMANENT.value)
+    ).items
+    require(letters, f"{sent.id} has no open dead letter with the cause {DeadLetterCause.PERMANENT}")
     age_s = (rig.app.ledger.estimate() - letters[0].died_at) / 1e6
-    yield f"{sent.id} got 422 and became a dead letter ({Cause.PERMANENT})"
+    yield f"{sent.id} got 422 and became a dead letter ({DeadLetterCause.PERMANENT})"
     yield f"no second request in {age_s:.1f} s, although the event was published again"
 
 
-def lost_response(rig: Rig) -> Iterator[str]:
+def lost_response(rig: RehearsalHarness) -> Iterator[str]:
     """Have the receiver apply an event and close the connection without responding."""
     rig.point(WORKING)
     sent = rig.publish("lost-response", Behaviour.DROP)
@@ -58,7 +60,7 @@ def lost_response(rig: Rig) -> Iterator[str]:
     require(attempts[-1].category == Category.RECEIVER_DUPLICATE, "the retry was not recorded as a duplicate")
 
 
-def competition(rig: Rig) -> Iterator[str]:
+def competition(rig: RehearsalHarness) -> Iterator[str]:
     """Make one worker claim while the other holds a lease, then let both race for single deliveries."""
     rig.point(WORKING)
     rig.start_workers(2)
@@ -78,7 +80,7 @@ def competition(rig: Rig) -> Iterator[str]:
     yield f"{_RACES} races for a single delivery (won {most} to {_RACES - most}) made one request each"
 
 
-def killed_worker(rig: Rig) -> Iterator[str]:
+def killed_worker(rig: RehearsalHarness) -> Iterator[str]:
     """Kill a worker after the receiver has applied its request, and let another worker finish the delivery."""
     rig.stop_workers()
     rig.point(WORKING)
@@ -101,11 +103,11 @@ def killed_worker(rig: Rig) -> Iterator[str]:
     require(attempts[-1].worker == successor.name, "the next worker did not retry the delivery")
 
 
-def _rejected(rig: Rig) -> Sent:
+def _rejected(rig: RehearsalHarness) -> RehearsalEvent:
     return rig.publish("rejected", Behaviour.REJECT)
 
 
-def _in_flight(rig: Rig, key: str) -> Sent:
+def _in_flight(rig: RehearsalHarness, key: str) -> RehearsalEvent:
     """Publish an event, and return once the receiver has applied it and is withholding the response."""
     rig.receiver.may_respond.clear()
     sent = rig.publish(key, Behaviour.HOLD)
@@ -113,7 +115,7 @@ def _in_flight(rig: Rig, key: str) -> Sent:
     return sent
 
 
-def _only_worker(rig: Rig, sent: Sent) -> str | None:
+def _only_worker(rig: RehearsalHarness, sent: RehearsalEvent) -> str | None:
     """Require that a delivery succeeds with a single request, and return the worker that sent it."""
     rig.delivered(sent)
     attempts, requests = rig.app.operations.attempts(sent.id), rig.receiver.requests(sent.key)
@@ -121,7 +123,7 @@ def _only_worker(rig: Rig, sent: Sent) -> str | None:
     return attempts[0].worker
 
 
-def _history(rig: Rig, sent: Sent) -> str:
+def _history(rig: RehearsalHarness, sent: RehearsalEvent) -> str:
     outcomes = ", ".join(f"{one.outcome} ({one.category})" for one in rig.app.operations.attempts(sent.id))
     requests, effects = len(rig.receiver.requests(sent.key)), rig.receiver.effects[sent.key]
     return f"{sent.id}: {outcomes}; requests: {requests}, effects: {effects}"

@@ -13,7 +13,7 @@ from redrive.domain.gates import FOREVER
 from redrive.errors import Conflict
 from redrive.ledger.lifecycle.reap import reap_lease
 from redrive.ledger.queries import timeline
-from redrive.ledger.queries.criteria import DeadFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx
@@ -43,7 +43,7 @@ def clean_up(app: Redrive, reason: str) -> Iterator[str]:
     for replay in replays:
         app.releases.step(replay.id)  # records the outcomes of its last deliveries
     if letters := _dead_letters(app):
-        app.letters.discard(Selection(deliveries=tuple(letters)), reason=reason, actor=actor())
+        app.dead_letters.discard(Selection(deliveries=tuple(letters)), reason=reason, actor=actor())
     if workers := [worker.name for worker in app.operations.workers() if worker.routes == ROUTES]:
         app.ledger.transact_sync(lambda tx, now: tx.many(sql("worker_killed"), [(name, now) for name in workers]))
     _park_destinations(app, reason)
@@ -70,8 +70,8 @@ def _pending(app: Redrive) -> list[str]:
 
 
 def _dead_letters(app: Redrive) -> list[str]:
-    filters = [DeadFilter(tenant=tenant, event_type=EVENT_TYPE) for tenant in TENANTS]
-    return [letter.delivery for one in filters for letter in app.operations.dead(one, limit=MAX_PAGE).items]
+    filters = [DeadLetterFilter(tenant=tenant, event_type=EVENT_TYPE) for tenant in TENANTS]
+    return [letter.delivery for one in filters for letter in app.operations.dead_letters(one, limit=MAX_PAGE).items]
 
 
 def _revoke_lease(delivery_id: str, tx: Tx, now: int) -> None:
@@ -82,4 +82,4 @@ def _park_destinations(app: Redrive, reason: str) -> None:
     registry = Destinations(app.ledger, AddressPolicy())
     for tenant in TENANTS:
         if any(one.name == tenant and one.settings.url != _PARKED.url for one in registry.list(tenant=tenant)):
-            registry.change(tenant, _PARKED, tenant=tenant, actor=administrator(), reason=reason)
+            registry.update(tenant, _PARKED, tenant=tenant, actor=administrator(), reason=reason)

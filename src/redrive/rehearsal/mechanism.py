@@ -7,10 +7,10 @@ import contextlib
 from collections.abc import Iterator
 
 from redrive.errors import RedriveError
-from redrive.queues.broker import Broker
+from redrive.queues.broker import TicketBroker
 from redrive.queues.url import DATABASE, BrokerUrl, redacted
 from redrive.rehearsal.report import Inconclusive
-from redrive.rehearsal.rig import Rig
+from redrive.rehearsal.rig import RehearsalHarness
 
 
 def private_queue(mechanism: str, environment: str) -> str:
@@ -22,7 +22,7 @@ def private_queue(mechanism: str, environment: str) -> str:
     return f"{url.address}{'&' if '?' in url.address else '?'}queue={name}.rehearsal"
 
 
-def check(rig: Rig) -> Iterator[str]:
+def check(rig: RehearsalHarness) -> Iterator[str]:
     """Pass a ticket through the broker. On success, the rehearsal's workers use the same queue."""
     mechanism, environment = rig.app.mechanism, rig.app.environment
     if mechanism == DATABASE:
@@ -31,8 +31,8 @@ def check(rig: Rig) -> Iterator[str]:
     private = private_queue(mechanism, environment)
     with asyncio.Runner() as runner, contextlib.ExitStack() as stack:
 
-        def connect(url: str) -> Broker:
-            broker = Broker(url, environment)
+        def connect(url: str) -> TicketBroker:
+            broker = TicketBroker(url, environment)
             stack.callback(lambda: runner.run(broker.close()))
             return broker
 

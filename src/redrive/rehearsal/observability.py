@@ -11,10 +11,10 @@ from redrive.ledger.tables.counters import OTHER, PLACES
 from redrive.rehearsal.names import TENANTS
 from redrive.rehearsal.receiver import WORKING
 from redrive.rehearsal.report import Inconclusive, require
-from redrive.rehearsal.rig import Rig
+from redrive.rehearsal.rig import RehearsalHarness
 
 
-def metrics(rig: Rig) -> Iterator[str]:
+def metrics(rig: RehearsalHarness) -> Iterator[str]:
     """Deliver an event to each destination, and wait for its counter to rise."""
     rig.point(WORKING)
     before = _deliveries_counted(rig)
@@ -34,7 +34,7 @@ def metrics(rig: Rig) -> Iterator[str]:
         yield f"{series} rose from {before[name]} to {after[name]}"
 
 
-def _deliveries_counted(rig: Rig) -> Counter[str]:
+def _deliveries_counted(rig: RehearsalHarness) -> Counter[str]:
     """Scrape the metrics, and return the successful attempts by destination label."""
     labels = {name: f'handler="{WEBHOOK}",tenant="{name}",destination="{name}"' for name in TENANTS}
     labels[OTHER] = f'tenant="",destination="{OTHER}"'
@@ -46,7 +46,7 @@ def _deliveries_counted(rig: Rig) -> Counter[str]:
     return counts
 
 
-def logs(rig: Rig) -> Iterator[str]:
+def logs(rig: RehearsalHarness) -> Iterator[str]:
     """Stop the workers, and search their output for the planted secrets."""
     rig.stop_workers()
     text = "".join(worker.log for worker in rig.workers)

@@ -8,19 +8,19 @@ from itertools import pairwise
 from typing import Final
 
 from redrive.domain.actor import Role
-from redrive.domain.delivery import Cause
+from redrive.domain.delivery import DeadLetterCause
 from redrive.domain.gates import Rate
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.domain.release import State
+from redrive.domain.release import ReplayState
 from redrive.errors import Conflict, Forbidden, RedriveError
-from redrive.ledger.queries.criteria import DeadFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 from redrive.rehearsal.names import APPROVER, EVENT_TYPE, OPERATOR, OTHER_TENANT, TENANT, actor
-from redrive.rehearsal.receiver import BROKEN, WORKING, Behaviour, Request
-from redrive.rehearsal.report import Failed, require
-from redrive.rehearsal.rig import POLICY, Rig, Sent
+from redrive.rehearsal.receiver import BROKEN, WORKING, Behaviour, RehearsalRequest
+from redrive.rehearsal.report import CheckFailed, require
+from redrive.rehearsal.rig import POLICY, RehearsalEvent, RehearsalHarness
 
 EVENTS: Final = 4
 """Few enough that two rehearsals in an hour stay under the bundled dead-letter alert."""
@@ -29,7 +29,7 @@ _SLOWEST: Final = Rate.parse("10/min")
 _TOLERANCE: Final = 0.9
 """The share of a delay that the receiver must observe, since its clock is not the ledger's."""
 _STEP_S: Final = 0.1
-_SELECTION: Final = Selection(DeadFilter(tenant=TENANT, event_type=EVENT_TYPE, status=503))
+_SELECTION: Final = Selection(DeadLetterFilter(tenant=TENANT, event_type=EVENT_TYPE, status=503))
 
 
 def role_and_rate(rules: RecoveryRules) -> tuple[Role, Rate]:
@@ -40,16 +40,16 @@ def role_and_rate(rules: RecoveryRules) -> tuple[Role, Rate]:
     return Role.ADMIN, _RATE
 
 
-class Outage:
+class OutageDrill:
     """An outage of one tenant's destination. Each check yields its evidence and depends on the previous one."""
 
-    def __init__(self, rig: Rig) -> None:
+    def __init__(self, rig: RehearsalHarness) -> None:
         self._rig = rig
         self._app = rig.app
         self._rules = rig.app.plans.rules()
         role, self._rate = role_and_rate(self._rules)
         self._actor = actor(OPERATOR, role)
-        self._events: list[Sent] = []
+        self._events: list[RehearsalEvent] = []
         self._replay_id = ""
         self._resumed_at = 0.0
 
@@ -65,7 +65,7 @@ class Outage:
             require({one.delivery_id for one in requests} == {sent.id}, f"{sent.id} was sent with another Webhook-Id")
             delays = []
             for attempt, (before, after) in enumerate(pairwise(requests), 1):
-                delay, backoff = after.at - before.at, POLICY.ceiling(attempt) / 1e6
+                delay, backoff = after.at - before.at, POLICY.max_delay(attempt) / 1e6
                 delays.append(f"{delay:.2f} s (backoff {backoff:g} s)")
                 require(delay >= _TOLERANCE * backoff, f"{sent.id} was retried too early, after {delays[-1]}")
         yield f"{EVENTS} deliveries got 503 and kept their Webhook-Id on every retry"
@@ -73,22 +73,27 @@ class Outage:
 
     def dead_letter(self) -> Iterator[str]:
         """Compare the requests and dead letters with the retry budget."""
-        causes = {letter.delivery: letter.cause for letter in self._app.operations.dead(_SELECTION.filter).items}
+        causes = {
+            letter.delivery: letter.cause for letter in self._app.operations.dead_letters(_SELECTION.filter).items
+        }
         for sent in self._events:
             count = len(self._rig.receiver.requests(sent.key, path=BROKEN))
             require(count == POLICY.max_attempts, f"{sent.id} made {count} requests, not {POLICY.max_attempts}")
             require(
-                causes.get(sent.id) == Cause.ATTEMPTS_EXHAUSTED,
-                f"{sent.id} has no open dead letter with the cause {Cause.ATTEMPTS_EXHAUSTED}",
+                causes.get(sent.id) == DeadLetterCause.ATTEMPTS_EXHAUSTED,
+                f"{sent.id} has no open dead letter with the cause {DeadLetterCause.ATTEMPTS_EXHAUSTED}",
             )
-        yield f"{len(causes)} dead letters ({Cause.ATTEMPTS_EXHAUSTED}) after {POLICY.max_attempts} requests each"
+        yield (
+            f"{len(causes)} dead letters ({DeadLetterCause.ATTEMPTS_EXHAUSTED}) "
+            f"after {POLICY.max_attempts} requests each"
+        )
 
     def correction(self) -> Iterator[str]:
         """Correct the destination's URL, and preview the replay."""
-        if Cause.ATTEMPTS_EXHAUSTED in self._rules.proof_for:
+        if DeadLetterCause.ATTEMPTS_EXHAUSTED in self._rules.proof_for:
             yield _refused("planning without evidence of a fix", Conflict, self._plan)
         self._rig.point(WORKING)
-        preview = self._app.plans.look(_SELECTION, actor=self._actor)
+        preview = self._app.plans.preview(_SELECTION, actor=self._actor)
         require(
             preview.selected == EVENTS,
             f"the preview selects {preview.selected} of {EVENTS} dead letters; excluded: {dict(preview.left_out)}",
@@ -139,7 +144,7 @@ class Outage:
 
     def replay(self) -> Iterator[str]:
         """Finish the replay, and check its rate and its effects at the receiver."""
-        replay = self._advance("the replay to finish", lambda replay: replay.state is not State.RELEASING)
+        replay = self._advance("the replay to finish", lambda replay: replay.state is not ReplayState.RELEASING)
         require(replay.delivered == EVENTS, f"the replay is {replay.state} with {replay.delivered} delivered")
         for sent in self._events:
             self._rig.delivered(sent)
@@ -161,7 +166,7 @@ class Outage:
     def _start(self) -> None:
         self._app.releases.start(self._replay_id, actor=self._actor)
 
-    def _replayed(self) -> list[Request]:
+    def _replayed(self) -> list[RehearsalRequest]:
         return self._rig.receiver.requests(*(sent.key for sent in self._events))
 
     def _advance(self, goal: str, is_reached: Callable[[RedriveView], object]) -> RedriveView:
@@ -181,4 +186,4 @@ def _refused(description: str, error: type[RedriveError], action: Callable[[], o
         action()
     except error:
         return f"{description} was refused"
-    raise Failed(f"{description} was allowed")
+    raise CheckFailed(f"{description} was allowed")

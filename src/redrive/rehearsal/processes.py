@@ -11,13 +11,13 @@ import tempfile
 from collections.abc import Mapping
 
 from redrive.rehearsal import worker
-from redrive.rehearsal.report import Failed
+from redrive.rehearsal.report import CheckFailed
 
 
 class WorkerProcess:
     """A running worker. ``variables`` are added to its environment."""
 
-    def __init__(self, launch: worker.Launch, variables: Mapping[str, str]) -> None:
+    def __init__(self, launch: worker.WorkerLaunch, variables: Mapping[str, str]) -> None:
         self.name = launch.name
         self.log = ""
         """The worker's output, available after :meth:`stop`."""
@@ -45,7 +45,7 @@ class WorkerProcess:
         if (status := self._process.poll()) is not None:
             self.stop()
             last_line = self.log.strip().rpartition("\n")[2]
-            raise Failed(f"worker {self.name} exited with status {status}: {last_line}")
+            raise CheckFailed(f"worker {self.name} exited with status {status}: {last_line}")
 
     def kill(self) -> None:
         """Kill the worker with SIGKILL."""

@@ -31,7 +31,7 @@ class Behaviour(enum.StrEnum):
     DROP = "drop"
     """Apply the event, then close the connection without a response. Later requests get a response."""
     HOLD = "hold"
-    """Apply the event, then delay the response until :attr:`Receiver.may_respond` is set."""
+    """Apply the event, then delay the response until :attr:`RehearsalReceiver.may_respond` is set."""
 
 
 class Secrets(NamedTuple):
@@ -44,7 +44,7 @@ class Secrets(NamedTuple):
     response_body: str
 
 
-class Request(NamedTuple):
+class RehearsalRequest(NamedTuple):
     """A received request. ``key`` comes from the payload, so it identifies the event even if the ID is wrong."""
 
     key: str
@@ -59,19 +59,19 @@ def address_policy(port: int) -> AddressPolicy:
     return AddressPolicy.build(["127.0.0.1/32"], [port], allow_http=True)
 
 
-class Receiver(ThreadingTCPServer):
+class RehearsalReceiver(ThreadingTCPServer):
     """Listens on a free port until :meth:`close` is called. Its records are independent of the ledger."""
 
     daemon_threads = True
 
     def __init__(self) -> None:
-        super().__init__(("127.0.0.1", 0), _Handler)
+        super().__init__(("127.0.0.1", 0), _RehearsalHandler)
         self.port = self.server_address[1]
         self.secrets = Secrets(generate_secret(), *(secrets.token_hex(16) for _ in range(4)))
         self.effects: Counter[str] = Counter()
         """How often each event was applied, by key."""
         self.may_respond = threading.Event()
-        self._requests: list[Request] = []
+        self._requests: list[RehearsalRequest] = []
         self._applied: set[str] = set()
         self._lock = threading.Lock()
         threading.Thread(target=self.serve_forever, args=(0.1,), daemon=True, name="rehearsal receiver").start()
@@ -80,7 +80,7 @@ class Receiver(ThreadingTCPServer):
         """Return the URL to register for a path."""
         return f"http://127.0.0.1:{self.port}{path}?token={self.secrets.url_token}"
 
-    def requests(self, *keys: str, path: str = WORKING) -> list[Request]:
+    def requests(self, *keys: str, path: str = WORKING) -> list[RehearsalRequest]:
         """Return the requests for these events, oldest first."""
         with self._lock:
             return [request for request in self._requests if request.key in keys and request.path == path]
@@ -102,7 +102,7 @@ class Receiver(ThreadingTCPServer):
         event, delivery_id = json.loads(body), headers["webhook-id"]
         key, behaviour = event["key"], Behaviour(event["behaviour"])
         with self._lock:
-            self._requests.append(Request(key, delivery_id, path, time.monotonic()))
+            self._requests.append(RehearsalRequest(key, delivery_id, path, time.monotonic()))
             if path == BROKEN:
                 return 503, False
             if behaviour is Behaviour.REJECT:
@@ -116,8 +116,8 @@ class Receiver(ThreadingTCPServer):
         return None if behaviour is Behaviour.DROP and is_first else 200, is_duplicate
 
 
-class _Handler(BaseHTTPRequestHandler):
-    server: Receiver
+class _RehearsalHandler(BaseHTTPRequestHandler):
+    server: RehearsalReceiver
 
     def handle(self) -> None:
         with contextlib.suppress(ConnectionError):  # the worker was killed

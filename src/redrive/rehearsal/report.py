@@ -12,7 +12,7 @@ from xml.etree import ElementTree as ET
 from redrive.errors import RedriveError
 
 
-class Status(enum.StrEnum):
+class RehearsalStatus(enum.StrEnum):
     """The result of a check. Only ``failed`` fails the rehearsal."""
 
     PASSED = "passed"
@@ -21,7 +21,7 @@ class Status(enum.StrEnum):
     SKIPPED = "skipped"
 
 
-class Failed(Exception):
+class CheckFailed(Exception):
     """A check observed incorrect behaviour."""
 
 
@@ -32,55 +32,55 @@ class Inconclusive(Exception):
 def require(condition: object, problem: str) -> None:
     """Fail the current check unless ``condition`` is true."""
     if not condition:
-        raise Failed(problem)
+        raise CheckFailed(problem)
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class RehearsalResult:
     """One line of the checklist. ``problem`` explains any status other than ``passed``."""
 
     name: str
     title: str
-    status: Status
+    status: RehearsalStatus
     evidence: Sequence[str] = ()
     problem: str | None = None
     duration_us: int = 0
 
 
-def evaluate(name: str, title: str, check: Callable[[], Iterable[str]]) -> Result:
+def evaluate(name: str, title: str, check: Callable[[], Iterable[str]]) -> RehearsalResult:
     """Run a check, keeping the evidence that it yields before any failure."""
     began = time.monotonic()
     evidence: list[str] = []
-    status, problem = Status.PASSED, None
+    status, problem = RehearsalStatus.PASSED, None
     try:
         evidence.extend(check())
     except Inconclusive as exc:
-        status, problem = Status.INCONCLUSIVE, str(exc)
-    except Failed as exc:
-        status, problem = Status.FAILED, str(exc)
+        status, problem = RehearsalStatus.INCONCLUSIVE, str(exc)
+    except CheckFailed as exc:
+        status, problem = RehearsalStatus.FAILED, str(exc)
     except RedriveError as exc:
-        status, problem = Status.FAILED, "; ".join(filter(None, (exc.message, exc.hint)))
-    return Result(name, title, status, evidence, problem, int((time.monotonic() - began) * 1e6))
+        status, problem = RehearsalStatus.FAILED, "; ".join(filter(None, (exc.message, exc.hint)))
+    return RehearsalResult(name, title, status, evidence, problem, int((time.monotonic() - began) * 1e6))
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
+class RehearsalReport:
     """A complete checklist. ``subject`` describes the tested setup, without credentials."""
 
     subject: dict[str, str]
-    results: Sequence[Result]
+    results: Sequence[RehearsalResult]
 
     @property
     def ok(self) -> bool:
         """Whether no check failed."""
-        return not self.count(Status.FAILED)
+        return not self.count(RehearsalStatus.FAILED)
 
     @property
     def duration_us(self) -> int:
         """The total duration of the checks."""
         return sum(result.duration_us for result in self.results)
 
-    def count(self, *statuses: Status) -> int:
+    def count(self, *statuses: RehearsalStatus) -> int:
         """Count the checks that have one of the statuses."""
         return sum(result.status in statuses for result in self.results)
 
@@ -97,9 +97,9 @@ class Report:
             "testsuite",
             name="redrive rehearse",
             tests=str(len(self.results)),
-            failures=str(self.count(Status.FAILED)),
+            failures=str(self.count(RehearsalStatus.FAILED)),
             errors="0",
-            skipped=str(self.count(Status.SKIPPED, Status.INCONCLUSIVE)),
+            skipped=str(self.count(RehearsalStatus.SKIPPED, RehearsalStatus.INCONCLUSIVE)),
             time=f"{self.duration_us / 1e6:.3f}",
         )
         properties = ET.SubElement(suite, "properties")
@@ -109,7 +109,7 @@ class Report:
             seconds = f"{result.duration_us / 1e6:.3f}"
             case = ET.SubElement(suite, "testcase", classname="redrive.rehearse", name=result.name, time=seconds)
             if result.problem is not None:
-                tag = "failure" if result.status is Status.FAILED else "skipped"
+                tag = "failure" if result.status is RehearsalStatus.FAILED else "skipped"
                 ET.SubElement(case, tag, message=_printable(result.problem))
             ET.SubElement(case, "system-out").text = "\n".join(map(_printable, (result.title, *result.evidence)))
         ET.indent(root)

@@ -10,16 +10,16 @@ from typing import Final, NamedTuple, TypeVar
 from redrive.app import Redrive
 from redrive.domain.policy import Policy
 from redrive.errors import NotFound
-from redrive.ledger.base import Publish
+from redrive.ledger.base import PublishRequest
 from redrive.ledger.records import DeliveryView
 from redrive.producer.producer import MIB
 from redrive.producer.results import publications_of
 from redrive.queues.url import DATABASE
 from redrive.rehearsal.names import ENVELOPE_VERSION, EVENT_TYPE, OPERATOR, TENANT, actor, administrator
 from redrive.rehearsal.processes import WorkerProcess
-from redrive.rehearsal.receiver import Behaviour, Receiver, address_policy
+from redrive.rehearsal.receiver import Behaviour, RehearsalReceiver, address_policy
 from redrive.rehearsal.report import require
-from redrive.rehearsal.worker import Launch
+from redrive.rehearsal.worker import WorkerLaunch
 from redrive.webhooks.catalog import STALE_S, FanOut
 from redrive.webhooks.destinations import Destination, Destinations
 from redrive.webhooks.publish import Event, fanning_out, prepare
@@ -35,21 +35,21 @@ _SIGNING_KEY: Final = "REHEARSAL_SIGNING_KEY"
 _AUTHORIZATION: Final = "REHEARSAL_AUTHORIZATION"
 
 
-class Sent(NamedTuple):
+class RehearsalEvent(NamedTuple):
     """A published event: its key at the receiver and its delivery ID."""
 
     key: str
     id: str
 
 
-class Rig:
+class RehearsalHarness:
     """The state of one rehearsal. ``sleep`` raises ``KeyboardInterrupt`` when the rehearsal must stop."""
 
     def __init__(self, app: Redrive, reason: str, sleep: Callable[[float], None]) -> None:
         self.app = app
         self.reason = reason
         self.sleep = sleep
-        self.receiver = Receiver()
+        self.receiver = RehearsalReceiver()
         self.mechanism = DATABASE
         """The mechanism of new workers. Never the application's own ticket queue."""
         self.workers: list[WorkerProcess] = []
@@ -78,7 +78,7 @@ class Rig:
         )
         registry = Destinations(self.app.ledger, address_policy(self.receiver.port))
         try:
-            destination = registry.change(tenant, settings, tenant=tenant, actor=administrator(), reason=self.reason)
+            destination = registry.update(tenant, settings, tenant=tenant, actor=administrator(), reason=self.reason)
         except NotFound:
             destination = registry.add(tenant, settings, tenant=tenant, actor=administrator(), reason=self.reason)
         if not destination.enabled:
@@ -88,17 +88,17 @@ class Rig:
             self.sleep(2 * STALE_S)  # workers cache destinations
         return destination
 
-    def publish(self, key: str, behaviour: Behaviour = Behaviour.ACCEPT, tenant: str = TENANT) -> Sent:
+    def publish(self, key: str, behaviour: Behaviour = Behaviour.ACCEPT, tenant: str = TENANT) -> RehearsalEvent:
         """Publish an event that only rehearsal workers can claim. Within a run, ``key`` is its idempotency key."""
         payload = {"key": key, "behaviour": behaviour.value, "secret": self.receiver.secrets.payload}
         event = prepare(Event(EVENT_TYPE, payload, f"{self._run_id}-{key}", tenant), MIB)._replace(
             envelope_version=ENVELOPE_VERSION,
             destination=self._destinations[tenant].destination_id,
         )
-        results = self.app.ledger.take(Publish("cli", OPERATOR, [event], fanning_out(FanOut())), {})
+        results = self.app.ledger.take(PublishRequest("cli", OPERATOR, [event], fanning_out(FanOut())), {})
         deliveries = publications_of([event], results)[0].deliveries
         require(len(deliveries) == 1, f"publishing an event created {len(deliveries)} deliveries instead of 1")
-        return Sent(key, deliveries[0])
+        return RehearsalEvent(key, deliveries[0])
 
     def start_workers(self, count: int, lease_s: float = TIMEOUT_S) -> list[WorkerProcess]:
         """Start workers until ``count`` are running, and return all of them once they have registered."""
@@ -106,7 +106,7 @@ class Rig:
         variables = {_SIGNING_KEY: planted.signing_key, _AUTHORIZATION: planted.authorization_header}
         for _ in range(count - len(self._running)):
             name = f"rehearsal_{self._run_id}_{len(self.workers) + 1}"
-            launch = Launch(name, app.place, app.environment, self.mechanism, self.receiver.port, lease_s)
+            launch = WorkerLaunch(name, app.place, app.environment, self.mechanism, self.receiver.port, lease_s)
             self.workers.append(WorkerProcess(launch, variables))
         names = {worker.name for worker in self._running}
         self.wait("the workers to start", lambda: names <= {worker.name for worker in app.operations.workers()})
@@ -134,7 +134,7 @@ class Rig:
             self.sleep(every_s)
         return result
 
-    def finished(self, sent: Sent) -> DeliveryView:
+    def finished(self, sent: RehearsalEvent) -> DeliveryView:
         """Wait until a delivery is neither waiting nor running, and return it."""
 
         def probe() -> DeliveryView | None:
@@ -143,7 +143,7 @@ class Rig:
 
         return self.wait(f"{sent.id} to finish", probe)
 
-    def delivered(self, sent: Sent) -> DeliveryView:
+    def delivered(self, sent: RehearsalEvent) -> DeliveryView:
         """Wait for a delivery, and require that it succeeded with exactly one effect at the receiver."""
         view = self.finished(sent)
         require(view.disposition == "delivered", f"{sent.id} ended as {view.disposition} ({view.last_category})")

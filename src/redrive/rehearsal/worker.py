@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 from redrive.ledger.opening import open_ledger
 from redrive.logs import JsonFormatter
 from redrive.process.threads import to_daemon_thread
-from redrive.queues.broker import Broker
+from redrive.queues.broker import TicketBroker
 from redrive.queues.database import DatabaseMechanism
 from redrive.queues.relay import Relay
 from redrive.queues.tickets import TicketMechanism, subscribe
@@ -26,11 +26,11 @@ from redrive.queues.url import DATABASE
 from redrive.rehearsal.names import ENVELOPE_VERSION, ROUTES
 from redrive.rehearsal.receiver import address_policy
 from redrive.runtime.runner import run_loop
-from redrive.webhooks.catalog import Catalog
+from redrive.webhooks.catalog import DestinationCache
 from redrive.webhooks.handler import WebhookHandler
 from redrive.webhooks.sender import Sender
 from redrive.worker.engine import Worker
-from redrive.worker.maintenance import Job, Maintenance
+from redrive.worker.maintenance import Maintenance, MaintenanceTask
 from redrive.worker.settings import WorkerSettings
 from redrive.worker.tally import INTERVAL_S as REPORT_S
 
@@ -38,7 +38,7 @@ DRAIN_S: Final = 2.0
 _STEP_S: Final = 0.005
 
 
-class Launch(NamedTuple):
+class WorkerLaunch(NamedTuple):
     """The settings of one worker process."""
 
     name: str
@@ -49,7 +49,7 @@ class Launch(NamedTuple):
     lease_s: float
 
 
-async def work(launch: Launch) -> None:
+async def work(launch: WorkerLaunch) -> None:
     """Run a worker with one slot until stdin closes."""
     async with contextlib.AsyncExitStack() as stack:
         ledger = open_ledger(launch.ledger, launch.environment, None)
@@ -61,13 +61,16 @@ async def work(launch: Launch) -> None:
             mechanism = DatabaseMechanism(ledger, random.random)
             stack.callback(subscribe(ledger, mechanism.hint))
         else:
-            broker = Broker(launch.mechanism, launch.environment)
+            broker = TicketBroker(launch.mechanism, launch.environment)
             stack.push_async_callback(broker.close)
             mechanism = tickets = TicketMechanism(ledger, broker, random.random, temporary=False)
             relay = Relay(ledger, broker, ROUTES, 1, tickets.hint)
             stack.callback(subscribe(ledger, relay.hint))
-            jobs += [Job("taking tickets", _STEP_S, tickets.consume), Job("sending tickets", _STEP_S, relay.step)]
-        catalog = Catalog(ledger, address_policy(launch.receiver_port))
+            jobs += [
+                MaintenanceTask("taking tickets", _STEP_S, tickets.consume),
+                MaintenanceTask("sending tickets", _STEP_S, relay.step),
+            ]
+        catalog = DestinationCache(ledger, address_policy(launch.receiver_port))
         handler = WebhookHandler(catalog, sender, {}, _ignore_gone, envelope_version=ENVELOPE_VERSION)
         worker = Worker(
             ledger,
@@ -78,7 +81,7 @@ async def work(launch: Launch) -> None:
             random=random.random,
             sync_extend=ledger.extend_sync,
         )
-        jobs.append(Job("reporting statistics", REPORT_S, worker.report))
+        jobs.append(MaintenanceTask("reporting statistics", REPORT_S, worker.report))
         stdin_closed = asyncio.create_task(to_daemon_thread(_wait_for_eof))
         stdin_closed.add_done_callback(lambda _: worker.stop())
         await worker.run(Maintenance(jobs, random.random))
@@ -98,7 +101,7 @@ def main() -> None:
     json_lines.setFormatter(JsonFormatter())
     logging.basicConfig(handlers=[logging.StreamHandler(), json_lines])
     logging.getLogger("redrive").setLevel(logging.DEBUG)
-    run_loop(work(Launch(*json.loads(sys.stdin.readline()))))
+    run_loop(work(WorkerLaunch(*json.loads(sys.stdin.readline()))))
 
 
 if __name__ == "__main__":

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True)
-class Rest(Record):
+class BurstResult(Record):
     """The result of a burst run, which ends when no due delivery can be claimed."""
 
     next_due_at: int | None
@@ -30,7 +30,7 @@ class Rest(Record):
     """Due deliveries for this worker's handlers that a pause, block, circuit breaker or rate limit delays."""
 
 
-def rest(app: Application, next_due_at: int | None, kept: Count) -> Rest:
+def rest(app: Application, next_due_at: int | None, kept: Count) -> BurstResult:
     """Build the result of a burst run, taking upcoming schedules into account."""
     now = app.ledger.estimate()
     runs = app.worker_settings.runs
@@ -38,7 +38,7 @@ def rest(app: Application, next_due_at: int | None, kept: Count) -> Rest:
         coming = app.ledger.read_sync(lambda tx: schedules.next_at(tx, now, own))
         next_due_at = min((at for at in (next_due_at, coming) if at is not None), default=None)
     left = None if next_due_at is None else max(0, next_due_at - now)
-    return Rest(next_due_at, left, due_elsewhere(app), kept)
+    return BurstResult(next_due_at, left, due_elsewhere(app), kept)
 
 
 def due_elsewhere(app: Application) -> Count:
@@ -65,7 +65,7 @@ def routes_of(app: Application) -> list[fleet.Route]:
     return [route for route in (*routes, (WebhookHandler.name, CURRENT)) if runs(route[0])]
 
 
-def next_due(app: Application) -> Rest:
+def next_due(app: Application) -> BurstResult:
     """Report when this application next has work to do."""
     kept, opens_at = kept_back(app)
     # Blocked deliveries are already due, so use their unblock time or the next future due time.

@@ -13,7 +13,7 @@ from redrive.bridge.incoming import read_job
 from redrive.producer.job_spec import JobSpec, prepare
 
 if TYPE_CHECKING:
-    from redrive.bridge.broker import Received
+    from redrive.bridge.broker import ReceivedMessage
     from redrive.bridge.settings import QueueSettings
     from redrive.domain.delivery import NewDelivery
     from redrive.runtime.application import Application
@@ -54,7 +54,7 @@ class Consumers:
     def _consumer(self, app: Application, queue: QueueSettings, handler: JobHandler, wait_s: float) -> Consumer:
         ledger, limit = app.ledger, app.max_payload_bytes
 
-        def delivery(received: Received) -> NewDelivery:
+        def delivery(received: ReceivedMessage) -> NewDelivery:
             spec = JobSpec(handler.name, *read_job(queue, received, limit))
             return prepare(spec, handler, False, limit, ledger.estimate)
 

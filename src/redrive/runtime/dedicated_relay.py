@@ -11,21 +11,21 @@ from typing import TYPE_CHECKING
 from redrive.errors import ConfigError, LedgerVersion, RedriveError
 from redrive.ledger.migrate import check_running
 from redrive.process.threads import to_daemon_thread
-from redrive.queues.broker import Broker
+from redrive.queues.broker import TicketBroker
 from redrive.queues.url import DATABASE
 from redrive.runtime.hook_runner import HookRunner
 from redrive.runtime.periodic import check_schedules, shared_jobs
 from redrive.runtime.relay_role import RelayRole
 from redrive.runtime.runner import SCHEDULE_S, enable_logs, prepare_ledger, run_loop, scheduler_of
 from redrive.runtime.selection import select_handlers
-from redrive.webhooks.disabling import Disabling
+from redrive.webhooks.disabling import AutoDisabler
 from redrive.worker.children import STOP_SIGNALS
-from redrive.worker.closer import Closer
+from redrive.worker.closer import OutcomeWriter
 from redrive.worker.heartbeat import Heartbeat
-from redrive.worker.maintenance import Job, in_thread
+from redrive.worker.maintenance import MaintenanceTask, in_thread
 from redrive.worker.reaper import reap
 from redrive.worker.registration import Registration
-from redrive.worker.tally import Tally
+from redrive.worker.tally import WorkerStatistics
 
 if TYPE_CHECKING:
     from redrive.runtime.application import Application
@@ -59,7 +59,7 @@ async def relay(app: Application, stop: asyncio.Event) -> None:
     enable_logs()
     select_handlers(app)
     check_schedules(app)
-    broker = Broker(app.mechanism, app.environment)
+    broker = TicketBroker(app.mechanism, app.environment)
     try:
         prepare = partial(prepare_ledger, app, stop)
         await prepare()
@@ -110,9 +110,9 @@ async def _serve(app: Application, role: RelayRole, registration: Registration, 
         raise refusals[0]
 
 
-def _jobs(app: Application, role: RelayRole, registration: Registration, heartbeat: Heartbeat) -> list[Job]:
+def _jobs(app: Application, role: RelayRole, registration: Registration, heartbeat: Heartbeat) -> list[MaintenanceTask]:
     ledger, rules = app.ledger, app.worker_settings.breaker
-    closer, tally = Closer(ledger, registration.number, lambda: None, app.random), Tally()
+    closer, tally = OutcomeWriter(ledger, registration.number, lambda: None, app.random), WorkerStatistics()
 
     async def reap_and_report() -> None:
         await reap(
@@ -121,8 +121,12 @@ def _jobs(app: Application, role: RelayRole, registration: Registration, heartbe
         if (report := tally.take()) is not None:
             await ledger.report(registration.number, report, rules)
 
-    disabling = Disabling(ledger, app.destinations, app.tell, after_us=rules.disable_us, probe_us=rules.probe_us)
-    jobs = [Job("reaping", app.worker_settings.reap_s, reap_and_report), *shared_jobs(app, disabling)]
+    disabling = AutoDisabler(
+        ledger, app.destinations, app.publish_system_event, after_us=rules.disable_us, probe_us=rules.probe_us
+    )
+    jobs = [MaintenanceTask("reaping", app.worker_settings.reap_s, reap_and_report), *shared_jobs(app, disabling)]
     if app.known_schedules:
-        jobs.append(Job("scheduling", SCHEDULE_S, in_thread(scheduler_of(app, lambda: registration.number).tick)))
+        jobs.append(
+            MaintenanceTask("scheduling", SCHEDULE_S, in_thread(scheduler_of(app, lambda: registration.number).tick))
+        )
     return jobs

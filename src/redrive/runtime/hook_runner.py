@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Final
 
 from redrive.domain.identity import to_text
 from redrive.errors import RedriveError
-from redrive.ledger.lifecycle.dead_letter_feed import Committed, subscribed
+from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, subscribed
 from redrive.process.threads import to_daemon_thread
 from redrive.producer.hooks import Hook
 from redrive.worker.django import fresh_async_connections, fresh_connections
-from redrive.worker.failures import Failures
+from redrive.worker.failures import FailureStreak
 from redrive.worker.jobs import is_async
 from redrive.worker.middleware import name_of
 from redrive.worker.registration import unless
@@ -41,7 +41,7 @@ class HookRunner:
         self._app = app
         self._hooks = app.hooks.registered
         self._loop = asyncio.get_running_loop()
-        self._queue: asyncio.Queue[Committed] = asyncio.Queue()
+        self._queue: asyncio.Queue[DeadLetterRef] = asyncio.Queue()
         self._pending = 0
         self._dropped = 0
         self._has_run = False
@@ -95,11 +95,11 @@ class HookRunner:
                 if missed := self._pending + self._dropped:
                     _log.error("hooks did not finish for %d dead letters; see: redrive dead list", missed)
 
-    def _notify(self, committed: Committed) -> None:
+    def _notify(self, committed: DeadLetterRef) -> None:
         with contextlib.suppress(RuntimeError):  # the loop has closed
             self._loop.call_soon_threadsafe(self._add, committed)
 
-    def _add(self, committed: Committed) -> None:
+    def _add(self, committed: DeadLetterRef) -> None:
         if self._pending < MAX_PENDING:
             self._pending += 1
             self._queue.put_nowait(committed)
@@ -117,20 +117,20 @@ class HookRunner:
             self._has_run = True
             self._queue.task_done()
 
-    async def _read(self, committed: Committed) -> DeadLetterView | None:
+    async def _read(self, committed: DeadLetterRef) -> DeadLetterView | None:
         """Read a dead letter, retrying during an outage. Return None if it belongs to another ledger."""
-        failures = Failures("reading a dead letter for its hooks", self._app.random)
+        failures = FailureStreak("reading a dead letter for its hooks", self._app.random)
         while True:
             try:
                 return await to_daemon_thread(self._find, committed)
             except Exception as exc:
                 await asyncio.sleep(failures.failed(exc))
 
-    def _find(self, committed: Committed) -> DeadLetterView | None:
-        from redrive.ledger.queries.filters import DeadFilter
+    def _find(self, committed: DeadLetterRef) -> DeadLetterView | None:
+        from redrive.ledger.queries.filters import DeadLetterFilter
 
-        filters = DeadFilter(deliveries=[to_text("dlv", committed.delivery_id)], state=None)
-        for letter in self._app.operations.dead(filters).items:
+        filters = DeadLetterFilter(deliveries=[to_text("dlv", committed.delivery_id)], state=None)
+        for letter in self._app.operations.dead_letters(filters).items:
             if (letter.generation, letter.died_at) == (committed.generation, committed.died_at):
                 return letter
         return None

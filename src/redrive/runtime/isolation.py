@@ -52,7 +52,7 @@ Command = Callable[[int], Sequence[str]]
 """A function that builds a child's command line from the file descriptor that connects it to the parent."""
 
 
-class Launch(NamedTuple):
+class ChildLaunch(NamedTuple):
     """The command, extra environment variables and first message that start a child with the application loaded."""
 
     command: Command
@@ -60,11 +60,11 @@ class Launch(NamedTuple):
     hello: bytes = b""
 
 
-_own_launch: Launch | None = None
+_own_launch: ChildLaunch | None = None
 """In a child, how to start another process like it."""
 
 
-class _Child:
+class _IsolatedChild:
     """A child process and its monitor thread, which calls ``told`` on each state change."""
 
     def __init__(self, process: subprocess.Popen[bytes], joint: socket.socket, told: Callable[[], None]) -> None:
@@ -97,7 +97,7 @@ class _Child:
             self.joint.shutdown(socket.SHUT_RDWR)
 
 
-class SoloChildren:
+class IsolatedProcessPool:
     """A pool of up to ``most`` isolated processes, started on demand. They exit when idle or with the parent.
 
     ``hello`` is the first message to each child, and ``environment`` adds to its environment variables. ``told`` is
@@ -118,7 +118,7 @@ class SoloChildren:
         self._environment = dict(environment or {})
         self._hello = hello
         self._on_change = told
-        self._children: list[_Child] = []
+        self._children: list[_IsolatedChild] = []
         self._drain_at: float | None = None
         self._start_failures = 0
         self._retry_start_at = 0.0
@@ -167,7 +167,7 @@ class SoloChildren:
             )
             self._round_worked = False
 
-    def _ended(self, child: _Child) -> None:
+    def _ended(self, child: _IsolatedChild) -> None:
         child.joint.close()
         status = child.process.returncode
         if not child.begun:
@@ -202,7 +202,7 @@ class SoloChildren:
         self.started += 1
         self._children.append(child)
 
-    def _new_child(self) -> _Child:
+    def _new_child(self) -> _IsolatedChild:
         mine, its = socket.socketpair()
         with its, contextlib.ExitStack() as undo:
             undo.enter_context(mine)
@@ -215,7 +215,7 @@ class SoloChildren:
             )
             undo.callback(process.wait)
             undo.callback(process.kill)
-            child = _Child(process, mine, self._on_change)
+            child = _IsolatedChild(process, mine, self._on_change)
             undo.pop_all()
         with contextlib.suppress(OSError):
             mine.sendall(self._hello)
@@ -246,7 +246,7 @@ class SoloChildren:
         self._children = []
 
 
-class Found:
+class AppLocation:
     """The import location of an application: the global ``name`` in ``module`` or in the script ``file``."""
 
     def __init__(self, module: str | None, file: str | None, name: str) -> None:
@@ -268,7 +268,7 @@ def module_of(name: str) -> tuple[str | None, str | None]:
     return None, None if file is None else os.path.realpath(file)
 
 
-def spec_of(application: object) -> Found | None:
+def spec_of(application: object) -> AppLocation | None:
     """Find the module global that holds ``application``, or return None.
 
     ``sys.modules`` is ordered by import completion, so the defining module precedes its importers, which may have side
@@ -279,7 +279,7 @@ def spec_of(application: object) -> Found | None:
         # sys.modules can contain arbitrary objects.
         for name, value in list(getattr(where, "__dict__", {}).items()):
             if value is application and module_of(module) != (None, None):
-                found = Found(*module_of(module), name)
+                found = AppLocation(*module_of(module), name)
                 if module not in _SCRIPT:
                     return found
     return found
@@ -287,7 +287,7 @@ def spec_of(application: object) -> Found | None:
 
 def children_of(
     app: Application, command: Sequence[str] | None, told: Callable[[], None], idle_s: float
-) -> SoloChildren | None:
+) -> IsolatedProcessPool | None:
     """Create the pool of isolated processes.
 
     Return None if they are disabled, could not import the application, or would repeat the main script's side effects.
@@ -295,13 +295,13 @@ def children_of(
     most = app.worker_settings.children
     if most == 0 or (launch := launch_of(app, command, idle_s)) is None:
         return None
-    return SoloChildren(launch.command, most, environment=launch.environment, hello=launch.hello, told=told)
+    return IsolatedProcessPool(launch.command, most, environment=launch.environment, hello=launch.hello, told=told)
 
 
-def launch_of(app: Application, command: Sequence[str] | None, idle_s: float) -> Launch | None:
+def launch_of(app: Application, command: Sequence[str] | None, idle_s: float) -> ChildLaunch | None:
     """Return how to start a child, or None if it could not safely import the application."""
     if command is not None:
-        return Launch(lambda fd: [*command, "--parent-pipe", str(fd)], {})
+        return ChildLaunch(lambda fd: [*command, "--parent-pipe", str(fd)], {})
     if _own_launch is not None and _child.is_set():
         return _own_launch
     settings = app.worker_settings
@@ -315,7 +315,7 @@ def launch_of(app: Application, command: Sequence[str] | None, idle_s: float) ->
         found = spec_of(app)
     else:
         module, _, name = settings.solo_app.partition(":")
-        found, homes = Found(module, None, name), set()
+        found, homes = AppLocation(module, None, name), set()
     if found is None or not sys.executable:
         return None
     modules = [module_of(name) for name in sorted(homes)]
@@ -335,7 +335,7 @@ def launch_of(app: Application, command: Sequence[str] | None, idle_s: float) ->
         "routes": [[job.name, sorted(job.envelope_versions)] for job in jobs],
         "idle_s": idle_s,
     }
-    return Launch(
+    return ChildLaunch(
         lambda fd: [sys.executable, "-P", "-m", "redrive.cli.solo", str(fd)],
         environment={"PYTHONPATH": os.pathsep.join(path)},
         hello=json.dumps(hello).encode() + b"\n",
@@ -365,7 +365,7 @@ def no_children(app: Application) -> Callable[[], bool]:
 def be_a_child(hello: bytes = b"") -> None:
     """Mark this process as an isolated child, which received ``hello`` on the descriptor that ends its command line."""
     global _own_launch
-    _own_launch = Launch(lambda fd: [sys.executable, *sys.orig_argv[1:-1], str(fd)], {}, hello)
+    _own_launch = ChildLaunch(lambda fd: [sys.executable, *sys.orig_argv[1:-1], str(fd)], {}, hello)
     _child.set()
 
 

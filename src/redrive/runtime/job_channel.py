@@ -15,7 +15,7 @@ from redrive.domain.results import EncodedResult
 from redrive.process import fork
 
 
-class Channel:
+class JobChannel:
     """A socket that carries lines of JSON. The child reports that it is ready, then sends one outcome per lease.
 
     Methods raise :class:`ConnectionError` if the other process has exited.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from redrive.domain.delivery import Closed, Lease, lease_key
+from redrive.domain.delivery import CompletionStatus, Lease, lease_key
 from redrive.domain.outcome import Outcome
 from redrive.ledger.lifecycle.close import closing_in, recorded_outcome
 from redrive.ledger.limits import gates
@@ -15,18 +15,18 @@ if TYPE_CHECKING:
     from redrive.ledger.base import Ledger
 
 
-class Effects:
+class JobLedger:
     """The ledger operations behind a handler's context. ``ledger()`` opens it, and ``random()`` is in [0, 1)."""
 
     def __init__(self, ledger: Callable[[], Ledger], random: Callable[[], float]) -> None:
         self._ledger = ledger
         self._random = random
 
-    def close_in(self, connection: Any, lease: Lease, outcome: Outcome) -> Closed:
-        """Record an outcome in the handler's transaction. See :meth:`redrive.worker.context.Context.close_in`."""
+    def complete_in(self, connection: Any, lease: Lease, outcome: Outcome) -> CompletionStatus:
+        """Record an outcome in the handler's transaction. See :meth:`redrive.worker.context.Context.complete_in`."""
         return self._ledger().run_in(connection, self._closing(lease, outcome))
 
-    async def close_in_async(self, connection: Any, lease: Lease, outcome: Outcome) -> Closed:
+    async def complete_in_async(self, connection: Any, lease: Lease, outcome: Outcome) -> CompletionStatus:
         """Record an outcome in the handler's transaction on an async connection."""
         return await self._ledger().run_in_async(connection, self._closing(lease, outcome))
 
@@ -41,7 +41,7 @@ class Effects:
         over = ledger.read_sync(lambda tx: gates.over(tx, ledger.estimate(), *at))
         return any(gate.paused or gate.blocked_until_at is not None for gate in over)
 
-    def _closing(self, lease: Lease, outcome: Outcome) -> Callable[[Tx, int], Closed]:
+    def _closing(self, lease: Lease, outcome: Outcome) -> Callable[[Tx, int], CompletionStatus]:
         ledger = self._ledger()
         duration_us = max(0, ledger.estimate() - lease.started_at)
         return closing_in(lease, outcome, self._random(), duration_us)

@@ -25,8 +25,8 @@ from redrive.errors import LedgerError
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tx import Tx
 from redrive.process import fork, group_killer
-from redrive.runtime.isolation import Launch
-from redrive.runtime.job_channel import Channel
+from redrive.runtime.isolation import ChildLaunch
+from redrive.runtime.job_channel import JobChannel
 from redrive.worker import children
 from redrive.worker.jobs import JobHandler
 
@@ -45,7 +45,7 @@ class JobProcess:
     the child is forked instead, so that it keeps a test's mocks and clock.
     """
 
-    def __init__(self, app: Application, jobs: Mapping[str, JobHandler], launch: Launch | None) -> None:
+    def __init__(self, app: Application, jobs: Mapping[str, JobHandler], launch: ChildLaunch | None) -> None:
         with contextlib.ExitStack() as ours, contextlib.ExitStack() as theirs:
 
             def connect() -> tuple[socket.socket, socket.socket]:
@@ -55,14 +55,14 @@ class JobProcess:
 
             self._lifeline, watched = connect()
             self._socket, channel = connect()
-            self.channel = Channel(self._socket)
+            self.channel = JobChannel(self._socket)
             self._killer = subprocess.Popen(  # noqa: S603 - the command is our own
                 [sys.executable, "-I", "-S", group_killer.__file__], stdin=watched.fileno(), process_group=0
             )
             ours.callback(self._kill_group)
-            self._child: subprocess.Popen[bytes] | _Forked
+            self._child: subprocess.Popen[bytes] | _ForkedProcess
             if launch is None:
-                self._child = _Forked(partial(serve, app, jobs, channel), self._killer.pid)
+                self._child = _ForkedProcess(partial(serve, app, jobs, channel), self._killer.pid)
             else:
                 hello, parent_pipe = connect()
                 self._child = subprocess.Popen(  # noqa: S603
@@ -105,7 +105,7 @@ class JobProcess:
         self._killer.wait()
 
 
-class _Forked:
+class _ForkedProcess:
     """A forked child, with the methods of ``Popen`` that :class:`JobProcess` uses."""
 
     def __init__(self, run: Callable[[], Coroutine[None, None, None]], group: int) -> None:
@@ -139,7 +139,7 @@ def inherited_channel() -> socket.socket | None:
 
 async def serve(app: Application, jobs: Mapping[str, JobHandler], sock: socket.socket) -> None:
     """In the child, run the attempts that the worker sends until it closes the socket."""
-    channel = Channel(sock)
+    channel = JobChannel(sock)
     with sock, contextlib.suppress(ConnectionError):
         await channel.send("ready")
         while True:
@@ -148,16 +148,16 @@ async def serve(app: Application, jobs: Mapping[str, JobHandler], sock: socket.s
             await asyncio.create_task(_attempt(app, jobs[lease.handler], lease, channel))
 
 
-async def _attempt(app: Application, job: JobHandler, lease: Lease, channel: Channel) -> None:
+async def _attempt(app: Application, job: JobHandler, lease: Lease, channel: JobChannel) -> None:
     job.timeout_s = None  # the worker enforces it
     logs.begin(lease)
-    outcome = await job.execute(lease, _WorkersLease(app, lease))
+    outcome = await job.execute(lease, _ChildLeaseGuard(app, lease))
     with contextlib.suppress(OSError, ValueError):
         sys.stdout.flush()  # this process may be killed during its next job
     await channel.send_outcome(outcome or OWN_FAULT)
 
 
-class _WorkersLease(LeaseGuard):
+class _ChildLeaseGuard(LeaseGuard):
     """The child's view of a lease. It queries the ledger, because the worker may be suspended while the child runs."""
 
     def __init__(self, app: Application, lease: Lease) -> None:

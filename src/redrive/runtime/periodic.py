@@ -12,9 +12,9 @@ from redrive.errors import ConfigError
 from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.statements import sql
-from redrive.webhooks.disabling import Disabling
+from redrive.webhooks.disabling import AutoDisabler
 from redrive.worker.engine import Worker
-from redrive.worker.maintenance import Job, in_thread
+from redrive.worker.maintenance import MaintenanceTask, in_thread
 from redrive.worker.tally import INTERVAL_S as REPORT_S
 
 if TYPE_CHECKING:
@@ -31,28 +31,32 @@ RETENTION_S: Final = 300.0
 RETENTION_TURN_S: Final = 3600.0
 
 
-def background_jobs(app: Application, worker: Worker, disabling: Disabling, *, child: bool) -> list[Job]:
+def background_jobs(app: Application, worker: Worker, disabling: AutoDisabler, *, child: bool) -> list[MaintenanceTask]:
     """Return a worker's maintenance tasks. An isolated child only reaps and reports statistics."""
     jobs = [
-        Job("reaping", app.worker_settings.reap_s, worker.reap),
-        Job("reporting statistics", REPORT_S, worker.report, urgent=worker.tally.urgent, per_worker=True),
+        MaintenanceTask("reaping", app.worker_settings.reap_s, worker.reap),
+        MaintenanceTask("reporting statistics", REPORT_S, worker.report, urgent=worker.tally.urgent, per_worker=True),
     ]
     if not child and CLEANUP in app.job_handlers:  # in every worker, because a relay may lack the policies and handlers
-        jobs.append(Job("maintaining sweep archives", ARCHIVES_S, in_thread(app.cleaning.upkeep), per_worker=True))
+        jobs.append(
+            MaintenanceTask(
+                "maintaining sweep archives", ARCHIVES_S, in_thread(app.cleanup_policies.upkeep), per_worker=True
+            )
+        )
     return jobs if child else [*jobs, *shared_jobs(app, disabling)]
 
 
-def shared_jobs(app: Application, disabling: Disabling) -> list[Job]:
+def shared_jobs(app: Application, disabling: AutoDisabler) -> list[MaintenanceTask]:
     """Return the maintenance tasks that any one process can run for all workers."""
     jobs = [
-        Job("cleaning up pauses and limits", CLEANUP_S, in_thread(partial(clean_up, app.ledger))),
-        Job("checking disabled destinations", DISABLING_S, in_thread(disabling.look)),
-        Job("reconciling held deliveries", RECONCILE_S, in_thread(app.destinations.reconcile)),
-        Job("running replays", REDRIVE_S, in_thread(partial(_release, app))),
+        MaintenanceTask("cleaning up pauses and limits", CLEANUP_S, in_thread(partial(clean_up, app.ledger))),
+        MaintenanceTask("checking disabled destinations", DISABLING_S, in_thread(disabling.look)),
+        MaintenanceTask("reconciling held deliveries", RECONCILE_S, in_thread(app.destinations.reconcile)),
+        MaintenanceTask("running replays", REDRIVE_S, in_thread(partial(_release, app))),
     ]
     if app.retention is not None and app.retention.shortest is not None and not schedules_retention(app):
         retain = in_thread(partial(_retain, app.ledger, app.retention))
-        jobs.append(Job("retention", RETENTION_S, retain, turn_s=RETENTION_TURN_S))
+        jobs.append(MaintenanceTask("retention", RETENTION_S, retain, turn_s=RETENTION_TURN_S))
     if app.queues:
         from redrive.bridge.letters.background import import_jobs
 
@@ -106,7 +110,7 @@ def finishing_sweeps(app: Application, more: Callable[[], Awaitable[bool]] | Non
     """Extend an idle worker's final check for work, so that it erases expired archives and relays their jobs."""
 
     async def check() -> bool:
-        worked = CLEANUP in app.job_handlers and await in_thread(app.cleaning.upkeep)()
+        worked = CLEANUP in app.job_handlers and await in_thread(app.cleanup_policies.upkeep)()
         return worked or (more is not None and await more())
 
     return check

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from redrive.domain.identity import Key, Unique
 from redrive.domain.policy import Policy
 from redrive.errors import ConfigError, InvalidInput, UnknownHandler
-from redrive.ledger.base import Accept, Publish
+from redrive.ledger.base import EnqueueRequest, PublishRequest
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.results import Job, jobs_of
 from redrive.runtime.registry import HandlerRegistry
@@ -107,7 +107,7 @@ class QueueRegistry(HandlerRegistry):
 
     def _message_order(
         self, spec: JobSpec, headers: Mapping[str, Any] | None, group: str | None, connection: Any
-    ) -> Accept:
+    ) -> EnqueueRequest:
         """Build the write for a message. ``spec`` has the queue's name as its handler and the body as its payload."""
         from redrive.bridge.limits import check_message
         from redrive.bridge.sending import build_message, with_message
@@ -124,7 +124,7 @@ class QueueRegistry(HandlerRegistry):
 
         return replace(order, items=[self.rejections.count_error(prepare)])
 
-    def correction(self, view: DeliveryView, payload: Any, policy: Policy) -> Accept | Publish:
+    def correction(self, view: DeliveryView, payload: Any, policy: Policy) -> EnqueueRequest | PublishRequest:
         """Build the write that corrects a dead letter, unless a JSON payload cannot represent its message."""
         from redrive.bridge.message import CONTENT_TYPE
 

@@ -18,7 +18,7 @@ from redrive.domain.values import check_slug, duration_us
 from redrive.errors import ConfigError
 from redrive.producer.producer import Producer
 from redrive.runtime.job_control import LedgerJobControl
-from redrive.runtime.job_ledger import Effects
+from redrive.runtime.job_ledger import JobLedger
 from redrive.tasks.schedules import check_scheduled
 from redrive.tasks.task import Task
 from redrive.worker.context import current_context
@@ -164,7 +164,7 @@ class HandlerRegistry(Producer):
             raise ConfigError("timeout must be greater than 0, or None for no limit", param="timeout")
         readers = Decoders(decoders)
         self._control = self._control or LedgerJobControl(self, self._handlers)
-        effects = Effects(lambda: self.ledger, lambda: self._random())
+        effects = JobLedger(lambda: self.ledger, lambda: self._random())
         if envelope_version not in readers.versions:
             raise ConfigError(
                 "this handler has no decoder for its envelope_version",
@@ -184,8 +184,8 @@ class HandlerRegistry(Producer):
                 outcomes=mapped,
                 confirm=confirm,
                 threads=self._threads,
-                close_in=effects.close_in,
-                close_in_async=effects.close_in_async,
+                close_in=effects.complete_in,
+                close_in_async=effects.complete_in_async,
                 was_closed=effects.was_closed,
                 stopped=effects.stopped,
                 idempotent=idempotent,

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Final
 from redrive.errors import RedriveError
 from redrive.ledger.maintenance.election import give_up_turn, take_turn
 from redrive.process.threads import to_daemon_thread
-from redrive.queues.broker import Broker
+from redrive.queues.broker import TicketBroker
 from redrive.queues.relay import Relay
 from redrive.queues.tickets import subscribe
 from redrive.runtime.backlog import routes_of
-from redrive.worker.maintenance import Job, Maintenance
+from redrive.worker.maintenance import Maintenance, MaintenanceTask
 
 if TYPE_CHECKING:
     from redrive.runtime.application import Application
@@ -32,7 +32,9 @@ _log = logging.getLogger("redrive.worker")
 class RelayRole:
     """One process's part in the election of a relay. Two holders at once are harmless, and one soon steps down."""
 
-    def __init__(self, app: Application, broker: Broker, claim_locally: Callable[[], None] = lambda: None) -> None:
+    def __init__(
+        self, app: Application, broker: TicketBroker, claim_locally: Callable[[], None] = lambda: None
+    ) -> None:
         self._ledger = app.ledger
         self._random = app.random
         self._broker = broker
@@ -48,10 +50,10 @@ class RelayRole:
         self.is_held = await to_daemon_thread(take_turn, self._ledger, self._name, unless_renewed_s)
         return self.is_held
 
-    async def serve(self, jobs: Sequence[Job], *, dedicated: bool = False) -> None:
+    async def serve(self, jobs: Sequence[MaintenanceTask], *, dedicated: bool = False) -> None:
         """Send tickets and run ``jobs`` until another process renews the role. A ``dedicated`` relay never yields."""
         _log.debug("this process is now the relay for %s", self._broker.where)
-        jobs = [*jobs, Job("sending tickets", _STEP_S, self._relay.step)]
+        jobs = [*jobs, MaintenanceTask("sending tickets", _STEP_S, self._relay.step)]
         unsubscribe = subscribe(self._ledger, self._relay.hint)
         serving = asyncio.create_task(Maintenance(jobs, self._random, partial(take_turn, self._ledger)).run())
         try:

@@ -20,7 +20,7 @@ _IGNORED: Final = frozenset({"site-packages", "node_modules"})
 Command = Callable[[int], Sequence[str]]
 
 
-class _Child:
+class _ReloadableWorker:
     """A worker that drains when its pipe closes, which also happens if this process is killed."""
 
     def __init__(self, command: Command) -> None:
@@ -45,7 +45,7 @@ def run_with_reload(command: Command, config: str | None, report: Callable[[str]
         changes = stack.enter_context(contextlib.closing(_changes(Path(config or "redrive.toml").resolve())))
         next(changes)  # start watching before the worker reads any file
         report(f"watching {Path.cwd()} for changes")
-        child: _Child | None = _Child(command)
+        child: _ReloadableWorker | None = _ReloadableWorker(command)
         is_outdated = False
         for changed in changes:
             if changed and not signals:
@@ -65,7 +65,7 @@ def run_with_reload(command: Command, config: str | None, report: Callable[[str]
             if signals:
                 break
             if is_outdated:
-                child, is_outdated = _Child(command), False
+                child, is_outdated = _ReloadableWorker(command), False
     return INTERRUPTED if len(signals) > 1 else 0
 
 

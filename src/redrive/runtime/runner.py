@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from redrive.bridge.outbox import open_outboxes
 from redrive.domain.handlers import has_registered_destinations
-from redrive.domain.ports import Claimed, Mechanism
+from redrive.domain.ports import ClaimResult, Mechanism
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, LedgerBusy
 from redrive.ledger.maintenance.election import take_turn
@@ -32,7 +32,7 @@ from redrive.producer.job_spec import scheduled
 from redrive.queues.database import DatabaseMechanism
 from redrive.queues.url import DATABASE
 from redrive.runtime import isolation as alone
-from redrive.runtime.backlog import Rest as Rest  # re-exported for compatibility with 0.3.0
+from redrive.runtime.backlog import BurstResult as BurstResult  # re-exported for compatibility with 0.3.0
 from redrive.runtime.backlog import kept_back, rest
 from redrive.runtime.consuming import Consumers
 from redrive.runtime.gc_tuning import collected_less_often
@@ -44,14 +44,14 @@ from redrive.runtime.selection import select_handlers
 from redrive.runtime.supervisor import LEAVE_S, end_within
 from redrive.runtime.ticket_worker import TicketWorker
 from redrive.scheduling.scheduler import Scheduler
-from redrive.webhooks.catalog import Catalog
-from redrive.webhooks.disabling import Disabling
+from redrive.webhooks.catalog import DestinationCache
+from redrive.webhooks.disabling import AutoDisabler
 from redrive.webhooks.handler import WebhookHandler, wall_us
 from redrive.webhooks.sender import Sender
 from redrive.worker.children import STOP_SIGNALS, original_signals, restore_signals
 from redrive.worker.engine import Worker
 from redrive.worker.loop_watchdog import UNBOUNDED_S
-from redrive.worker.maintenance import Job, Maintenance, in_thread
+from redrive.worker.maintenance import Maintenance, MaintenanceTask, in_thread
 from redrive.worker.middleware import with_middleware
 from redrive.worker.registration import unless
 
@@ -90,7 +90,7 @@ def run(
     solo_command: Sequence[str] | None = None,
     owned: bool = False,
     supervised: bool = False,
-) -> Rest | None:
+) -> BurstResult | None:
     """Run :func:`work` with signal handling. The first SIGTERM or SIGINT drains, and the second exits immediately.
 
     A child process can receive the same SIGTERM from both its parent and the service manager. Repeated SIGTERMs are
@@ -103,7 +103,7 @@ def run(
     drain_s = app.worker_settings.drain_s
     seen: list[signal.Signals] = []
 
-    async def main() -> Rest | None:
+    async def main() -> BurstResult | None:
         stop = asyncio.Event()
         loop = asyncio.get_running_loop()
         threads = LoopThreads()
@@ -184,7 +184,7 @@ async def work(
     stop: asyncio.Event | None = None,
     solo: int | None = None,
     solo_command: Sequence[str] | None = None,
-) -> Rest | None:
+) -> BurstResult | None:
     """Run a worker for the application's jobs and webhooks in the current event loop.
 
     In an isolated child, ``solo`` is the file descriptor that connects it to the parent. The child has one slot, claims
@@ -192,7 +192,7 @@ async def work(
     ``solo_command`` overrides the command that starts children. The descriptor is appended to it.
 
     Returns:
-        A :class:`Rest` if a burst run finished without being stopped, otherwise None.
+        A :class:`BurstResult` if a burst run finished without being stopped, otherwise None.
 
     Raises:
         LedgerVersion: A newer release applied a breaking migration. The worker drains first.
@@ -220,7 +220,7 @@ async def _work(
     stop: asyncio.Event | None,
     solo: int | None,
     solo_command: Sequence[str] | None,
-) -> Rest | None:
+) -> BurstResult | None:
     """Assemble and run the worker. It enqueues the runs of every schedule, including those of other pools."""
     wrapped = {name: with_middleware(job, app.hooks.registered.job) for name, job in app.job_handlers.items()}
     if solo is not None and (channel := inherited_channel()) is not None:
@@ -232,7 +232,7 @@ async def _work(
     if prepare is not None:
         await prepare()
     settings = app.worker_settings if solo is None else replace(app.worker_settings, slots=1, threads=None)
-    catalog = Catalog(ledger, app.address_policy)
+    catalog = DestinationCache(ledger, app.address_policy)
     tickets = TicketWorker(app, temporary=burst or until_idle) if solo is None and app.mechanism != DATABASE else None
     mechanism: Mechanism = DatabaseMechanism(ledger, app.random) if tickets is None else tickets.mechanism
     if solo is not None:
@@ -246,7 +246,9 @@ async def _work(
     children = alone.children_of(app, solo_command, told, idle_s) if solo is None else None
     on_solo = alone.no_children(app) if children is None and settings.children and solo is None else None
     rules = app.worker_settings.breaker
-    disabling = Disabling(ledger, app.destinations, app.tell, after_us=rules.disable_us, probe_us=rules.probe_us)
+    disabling = AutoDisabler(
+        ledger, app.destinations, app.publish_system_event, after_us=rules.disable_us, probe_us=rules.probe_us
+    )
     async with (
         _sender() as sender,
         open_outboxes(app.queues.values(), ledger) as outboxes,
@@ -282,7 +284,7 @@ async def _work(
         )
         jobs = background_jobs(app, worker, disabling, child=solo is not None)
         if scheduler is not None:
-            jobs.append(Job("scheduling", SCHEDULE_S, in_thread(scheduler.tick)))
+            jobs.append(MaintenanceTask("scheduling", SCHEDULE_S, in_thread(scheduler.tick)))
         jobs = jobs if tickets is None else tickets.jobs(jobs, scheduler)
         maintenance = Maintenance(jobs, app.random, partial(take_turn, ledger))
         beside = []
@@ -334,7 +336,9 @@ async def prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
         await unless(stopping, to_daemon_thread(app.limits.apply))
 
 
-def _webhook_handler(app: Application, catalog: Catalog, sender: Sender, disabling: Disabling) -> WebhookHandler:
+def _webhook_handler(
+    app: Application, catalog: DestinationCache, sender: Sender, disabling: AutoDisabler
+) -> WebhookHandler:
     """Create the webhook handler, with callbacks that disable or enable destinations based on their responses."""
     rules = app.worker_settings.breaker
 
@@ -358,7 +362,9 @@ def scheduler_of(app: Application, number: Callable[[], int]) -> Scheduler:
     return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number)
 
 
-async def _stop_when(stop: asyncio.Event, worker: Worker, children: alone.SoloChildren | None, within_s: float) -> None:
+async def _stop_when(
+    stop: asyncio.Event, worker: Worker, children: alone.IsolatedProcessPool | None, within_s: float
+) -> None:
     await stop.wait()
     worker.stop()
     if children is not None:
@@ -374,7 +380,7 @@ class _ReportingMechanism:
         self._to = solo
         self._reported = False
 
-    async def receive(self, *arguments: Any, **options: Any) -> Claimed:
+    async def receive(self, *arguments: Any, **options: Any) -> ClaimResult:
         claimed = await self._inner.receive(*arguments, **options)
         if claimed.leases and not self._reported:
             self._reported = True

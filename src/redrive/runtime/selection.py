@@ -18,7 +18,7 @@ def select_handlers(app: Application) -> list[str]:
         ConfigError: A name or pattern matches no handler, or every handler is excluded.
     """
     if schedules_retention(app):
-        app.cleaning.serve_schedules()
+        app.cleanup_policies.serve_schedules()
     settings, names = app.worker_settings, [*sorted(app.job_handlers), WEBHOOK]
     for param, patterns in (("handler", settings.handlers), ("exclude_handler", settings.exclude_handlers)):
         for pattern in patterns:

@@ -39,7 +39,7 @@ _log = logging.getLogger("redrive.worker")
 
 
 @dataclass(slots=True)
-class _Child:
+class _SupervisedWorker:
     number: int
     process: subprocess.Popen[bytes] | None = None
     started: float = 0.0
@@ -72,7 +72,7 @@ class Supervisor:
         linger_s: float = LINGER_S,
     ) -> None:
         self._command = command
-        self._children = [_Child(number + 1) for number in range(count)]
+        self._children = [_SupervisedWorker(number + 1) for number in range(count)]
         self._drain_s = drain_s
         self._until_idle = until_idle
         self._report = report
@@ -121,7 +121,7 @@ class Supervisor:
             signal.SIGINT: signal.signal(signal.SIGINT, self._on_signal),
             signal.SIGCHLD: signal.signal(signal.SIGCHLD, lambda number, frame: None),
         }
-        selector = _Drained(reader)
+        selector = _WakeupSelector(reader)
         try:
             yield selector
         finally:
@@ -238,7 +238,7 @@ class Supervisor:
             else:
                 self._start_later(child, f"(pid {pid}) {how}")
 
-    def _start_later(self, child: _Child, why: str) -> None:
+    def _start_later(self, child: _SupervisedWorker, why: str) -> None:
         now = time.monotonic()
         child.failures = 1 if now - child.started > STEADY_S else child.failures + 1
         pause = min(self._first_pause_s * 2 ** min(child.failures - 1, 10), LAST_PAUSE_S)
@@ -246,7 +246,7 @@ class Supervisor:
         self._report(f"worker {child.number} {why}; starting it again in {pause:g} s")
 
 
-class _Drained(selectors.DefaultSelector):
+class _WakeupSelector(selectors.DefaultSelector):
     """A selector that waits on one pipe and discards its contents."""
 
     def __init__(self, reader: int) -> None:

@@ -9,14 +9,14 @@ from datetime import datetime, timedelta
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
-from redrive.cleanup.admission import HANDLER, Partition
+from redrive.cleanup.admission import HANDLER, SweepPartition
 from redrive.cleanup.cleaner import UnknownPolicy, not_here
 from redrive.cleanup.options import parse_policies
 from redrive.cleanup.outbox_relay import JobQueue
 from redrive.cleanup.policy import RetentionPolicy, with_shared_sources
 from redrive.cleanup.sweeps import Sweeps
-from redrive.cleanup.target import Target, Targets
-from redrive.cleanup.upkeep import Upkeep
+from redrive.cleanup.target import SweptDatabase, SweptDatabases
+from redrive.cleanup.upkeep import SweepMaintenance
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.handlers import OWN_RETENTION, SWEEP
 from redrive.domain.policy import Policy
@@ -50,19 +50,19 @@ class RetentionNotSet(Retry):
     __module__ = "redrive.cleaning"  # stored on attempts as the error class
 
 
-class Cleaning:
+class CleanupPolicies:
     """An application's cleanup policies and their sweeps."""
 
     def __init__(self, app: Application) -> None:
         self._app = app
         self._policies: dict[str, RetentionPolicy] = {}
         self._serves = False
-        self._targets = Targets(lambda: app.place)
+        self._targets = SweptDatabases(lambda: app.place)
         self.sweeps = Sweeps(
             self._policies, self._targets, lambda: app.ledger, self._queue, self._standing, self._period
         )
         jobs = JobQueue(lambda: app.job_handlers, self._prepare, lambda prepared: app.accept(prepared))
-        self.upkeep = Upkeep(self._policies, self._targets, jobs).run
+        self.upkeep = SweepMaintenance(self._policies, self._targets, jobs).run
 
     def add(self, policies: Mapping[str, Any]) -> None:
         """Register cleanup policies, replacing any with the same name."""
@@ -81,7 +81,7 @@ class Cleaning:
             self._app.handler(SWEEP, policy=PATIENT)(self._begin)
             self._serves = True
 
-    def target(self, policy: str) -> Target:
+    def target(self, policy: str) -> SweptDatabase:
         """Return the database that a policy deletes from."""
         return self._targets.of(self.sweeps.policy(policy))
 
@@ -142,7 +142,7 @@ class Cleaning:
         app, spec = self._app, JobSpec(handler, payload, key, tenant)
         return prepare(spec, app.job_handlers[handler], False, app.max_payload_bytes, app.ledger.estimate)
 
-    def _queue(self, partitions: Sequence[Partition]) -> None:
+    def _queue(self, partitions: Sequence[SweepPartition]) -> None:
         """Enqueue a sweep's partitions. They differ only in key and tenant, so the job is prepared once."""
         app, one = self._app, partitions[0]
         retry_policy = _retry_policy(self._policies[one.policy])

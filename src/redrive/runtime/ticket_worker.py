@@ -9,10 +9,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from redrive.errors import RedriveError
-from redrive.queues.broker import MAX_DEPTH, Broker
+from redrive.queues.broker import MAX_DEPTH, TicketBroker
 from redrive.queues.tickets import TicketMechanism
 from redrive.runtime.relay_role import EXPIRY_S, RelayRole
-from redrive.worker.maintenance import Job, in_thread
+from redrive.worker.maintenance import MaintenanceTask, in_thread
 
 if TYPE_CHECKING:
     from redrive.runtime.application import Application
@@ -32,7 +32,7 @@ class TicketWorker:
     def __init__(self, app: Application, *, temporary: bool) -> None:
         self._ledger = app.ledger
         self._random = app.random
-        self._broker = Broker(app.mechanism, app.environment)
+        self._broker = TicketBroker(app.mechanism, app.environment)
         self.temporary = temporary
         self.mechanism = TicketMechanism(app.ledger, self._broker, app.random, temporary=temporary)
         self._role = RelayRole(app, self._broker, self.mechanism.hint)
@@ -44,9 +44,9 @@ class TicketWorker:
         """Return whether the worker is only waiting for a ticket. Thread-safe."""
         return not self._role.is_held and self.mechanism.idle_s >= IDLE_S
 
-    def jobs(self, jobs: Sequence[Job], scheduler: Scheduler | None) -> list[Job]:
+    def jobs(self, jobs: Sequence[MaintenanceTask], scheduler: Scheduler | None) -> list[MaintenanceTask]:
         """Return the tasks to run in place of a database worker's ``jobs``."""
-        consuming = Job("taking tickets", _AT_ONCE_S, self.mechanism.consume)
+        consuming = MaintenanceTask("taking tickets", _AT_ONCE_S, self.mechanism.consume)
         if self.temporary:
             return [*jobs, consuming]
         self._undeclared = scheduler
@@ -54,8 +54,8 @@ class TicketWorker:
         return [
             *(job for job in jobs if job.per_worker),
             consuming,
-            Job("electing a relay", _AT_ONCE_S, partial(self._stand_by, shared)),
-            Job("closing idle connections", _EXPIRE_S, self._expire_connections),
+            MaintenanceTask("electing a relay", _AT_ONCE_S, partial(self._stand_by, shared)),
+            MaintenanceTask("closing idle connections", _EXPIRE_S, self._expire_connections),
         ]
 
     async def close(self, *, ran_out: bool) -> None:
@@ -72,7 +72,7 @@ class TicketWorker:
         finally:
             await self._broker.close()
 
-    async def _stand_by(self, shared: Sequence[Job]) -> None:
+    async def _stand_by(self, shared: Sequence[MaintenanceTask]) -> None:
         """Serve as the relay if the role is free, then wait until it is time to apply again."""
         if self._undeclared is not None:
             await in_thread(self._undeclared.declare)()

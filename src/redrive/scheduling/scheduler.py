@@ -21,7 +21,7 @@ from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.tables import schedules
 from redrive.ledger.tables.schedule_timing import read_timing
-from redrive.ledger.tables.schedules import Standing
+from redrive.ledger.tables.schedules import ScheduleState
 from redrive.ledger.tx import Tx
 
 _log = logging.getLogger("redrive.worker")
@@ -89,7 +89,7 @@ class Scheduler:
         if failures:
             raise failures[0]
 
-    def _has_work(self, schedule: Schedule, standing: Standing | None, now: int) -> bool:
+    def _has_work(self, schedule: Schedule, standing: ScheduleState | None, now: int) -> bool:
         """Return whether the schedule needs a write transaction. Most polls do not."""
         if standing is None or standing.timing != str(schedule.timing):
             return standing is None or not self._is_overruled(standing)
@@ -98,11 +98,11 @@ class Scheduler:
             return True
         return (standing.requested and free) or self._stands_for(standing)
 
-    def _stands_for(self, standing: Standing) -> bool:
+    def _stands_for(self, standing: ScheduleState) -> bool:
         """Return whether this worker should take over the schedule from an older or stopped worker."""
         return standing.worker < self._worker() or not standing.live
 
-    def _is_overruled(self, standing: Standing) -> bool:
+    def _is_overruled(self, standing: ScheduleState) -> bool:
         """Return whether a newer worker defines the schedule's timing."""
         return standing.counts and standing.worker > self._worker()
 
@@ -143,7 +143,7 @@ class Scheduler:
         return more and bool(decided)
 
     @staticmethod
-    def _pass_by(schedule: Schedule, standing: Standing, until: int, tx: Tx, now: int) -> None:
+    def _pass_by(schedule: Schedule, standing: ScheduleState, until: int, tx: Tx, now: int) -> None:
         """Skip the due times from a period in which the application ran without this schedule."""
         due, more = come(schedule.timing, standing.decided_at, until, CHUNK)
         schedules.record(tx, now, schedule.name, [(at, DueDecision.EDITED, None) for at in due])
@@ -156,7 +156,7 @@ class Scheduler:
             return schedules.requested(tx, schedule.name, CHUNK)
         return [] if busy else schedules.requested(tx, schedule.name, 1)
 
-    def _edit(self, schedule: Schedule, standing: Standing, tx: Tx, now: int) -> bool:
+    def _edit(self, schedule: Schedule, standing: ScheduleState, tx: Tx, now: int) -> bool:
         """Switch to this worker's timing, and skip the unprocessed due times of the old timing."""
         try:
             due, more = come(read_timing(standing.timing), standing.decided_at, now, CHUNK)

@@ -34,7 +34,7 @@ from redrive.ledger.records import Record
 from redrive.ledger.tables import schedules
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.schedule_timing import read_timing
-from redrive.ledger.tables.schedules import Occurrence, Standing
+from redrive.ledger.tables.schedules import Occurrence, ScheduleState
 from redrive.ledger.tx import Tx
 
 MOST: Final = 1000
@@ -164,7 +164,7 @@ class Schedules:
             return self._known[name].timing
         return read_timing(self._on_ledger(name).timing)
 
-    def _on_ledger(self, name: str) -> Standing:
+    def _on_ledger(self, name: str) -> ScheduleState:
         found = self._ledger.read_sync(lambda tx: schedules.every(tx, 0, name))
         if not found:
             raise _unknown(name)
@@ -372,7 +372,7 @@ class Schedules:
 
         return self._ledger.transact_sync(write)
 
-    def _waited(self, tx: Tx, now: int, standing: Standing) -> Sequence[int]:
+    def _waited(self, tx: Tx, now: int, standing: ScheduleState) -> Sequence[int]:
         """Return the due times that were waiting when the pause began and should run now.
 
         Times at which the application ran without this schedule are excluded.
@@ -413,7 +413,7 @@ class Schedules:
             append_audit(tx, now, actor, "schedule.triggered", f"schedule {name}", reason, None, told)
         return asked
 
-    def _lock(self, tx: Tx, now: int, name: str) -> Standing:
+    def _lock(self, tx: Tx, now: int, name: str) -> ScheduleState:
         """Lock the schedule's row, creating it if no worker has registered the schedule yet."""
         standing = schedules.lock(tx, now, name)
         if standing is None:
@@ -424,7 +424,7 @@ class Schedules:
         return standing
 
 
-def _pass_by(tx: Tx, now: int, standing: Standing) -> None:
+def _pass_by(tx: Tx, now: int, standing: ScheduleState) -> None:
     """Record all unprocessed due times as skipped by the pause."""
     timing, more = read_timing(standing.timing), True
     while more:
@@ -435,11 +435,13 @@ def _pass_by(tx: Tx, now: int, standing: Standing) -> None:
     schedules.move(tx, standing)
 
 
-def _begun(schedule: Schedule, now: int) -> Standing:
+def _begun(schedule: Schedule, now: int) -> ScheduleState:
     """Return the initial state of a new schedule."""
     first = next(schedule.timing.after(now))
     row = (schedule.name, str(schedule.timing), schedule.handler, 0, False, False, now, first)
-    return Standing(*row, run_seq=None, busy=False, requested=False, paused_at=None, paused_by=None, paused_why=None)
+    return ScheduleState(
+        *row, run_seq=None, busy=False, requested=False, paused_at=None, paused_by=None, paused_why=None
+    )
 
 
 def _unknown(name: str) -> NotFound:
@@ -450,7 +452,7 @@ def _unknown(name: str) -> NotFound:
     )
 
 
-def _view(tx: Tx, one: Standing) -> ScheduleView:
+def _view(tx: Tx, one: ScheduleState) -> ScheduleView:
     ran = schedules.history(tx, one.name, _END, DueDecision.RUN, 1)
     return ScheduleView(
         name=one.name,

@@ -12,7 +12,7 @@ from redrive.insight.capacity import rate_text
 from redrive.ledger.records import span
 from redrive.simulation import report, summary
 from redrive.simulation.report import COLOURS, INK, LINE, SOFT, Html
-from redrive.simulation.result import Result, lowest_rate, minimum_drain, usable_slots
+from redrive.simulation.result import SimulationResult, lowest_rate, minimum_drain, usable_slots
 from redrive.simulation.scenario import Scenario
 
 if TYPE_CHECKING:
@@ -24,13 +24,13 @@ _DASHES: Final = ("-", "--", "-.", ":") * 2
 _SCALES: Final = (0.25, 0.5, 1, 2, 4)
 
 
-def render(scenario: Scenario, results: Sequence[Result]) -> Html:
+def render(scenario: Scenario, results: Sequence[SimulationResult]) -> Html:
     """Return the report as a self-contained HTML document."""
     introduction = f"{scenario.description} {summary.setup(scenario)}".strip()
     return report.page(f"Simulation: {scenario.name}", introduction, _sections(scenario, results))
 
 
-def _sections(scenario: Scenario, results: Sequence[Result]) -> Iterator[Html]:
+def _sections(scenario: Scenario, results: Sequence[SimulationResult]) -> Iterator[Html]:
     main, *others = summary.by_fleet(results).values()
     yield from _figures(main)
     yield report.paragraph(
@@ -76,7 +76,7 @@ def _sections(scenario: Scenario, results: Sequence[Result]) -> Iterator[Html]:
     yield report.code(scenario.source)
 
 
-def _figures(results: Sequence[Result]) -> Iterator[Html]:
+def _figures(results: Sequence[SimulationResult]) -> Iterator[Html]:
     yield report.heading(summary.FLEET_TITLES[results[0].fleet])
     yield report.table(["Policy", *(result.policy for result in results)], summary.rows(results))
 
@@ -86,7 +86,7 @@ def _legend(figure: Figure, axes: Axes) -> None:
     figure.legend(handles, labels, loc="outside upper left", ncols=min(6, 100 // (max(map(len, labels)) + 7)))
 
 
-def _trade_offs(scenario: Scenario, results: Sequence[Result], figure: Figure) -> None:
+def _trade_offs(scenario: Scenario, results: Sequence[SimulationResult], figure: Figure) -> None:
     left, right = figure.subplots(1, 2, sharey=True, gridspec_kw={"wspace": 0.06})
     latencies = [(result.p99_us or math.nan) / SECOND for result in results]
     for axes, label, costs in (
@@ -107,7 +107,7 @@ def _trade_offs(scenario: Scenario, results: Sequence[Result], figure: Figure) -
     _legend(figure, left)
 
 
-def _successes(scenario: Scenario, results: Sequence[Result], figure: Figure) -> None:
+def _successes(scenario: Scenario, results: Sequence[SimulationResult], figure: Figure) -> None:
     axes = figure.subplots()
     ages = [age for result in results for age, _ in result.successes]
     start, end = min(ages) / 1.5, max(ages) * 1.5
@@ -124,7 +124,7 @@ def _successes(scenario: Scenario, results: Sequence[Result], figure: Figure) ->
     axes.legend(loc="lower right")
 
 
-def _timeline(scenario: Scenario, results: Sequence[Result], figure: Figure) -> None:
+def _timeline(scenario: Scenario, results: Sequence[SimulationResult], figure: Figure) -> None:
     backlog, attempts = figure.subplots(1, 2, sharex=True)
     start, end = results[0].timeline[0].at, max(result.timeline[-1].at for result in results)
     # A few stragglers can retry for days, which would squeeze the rest of the run against the axis.
@@ -152,8 +152,8 @@ def _timeline(scenario: Scenario, results: Sequence[Result], figure: Figure) -> 
     _legend(figure, backlog)
 
 
-def _fleets(warm: Sequence[Result], cold: Sequence[Result], figure: Figure) -> None:
-    measures: dict[str, Callable[[Result], int | None]] = {
+def _fleets(warm: Sequence[SimulationResult], cold: Sequence[SimulationResult], figure: Figure) -> None:
+    measures: dict[str, Callable[[SimulationResult], int | None]] = {
         "Worker time": lambda result: result.worker_time_us,
         "p50 time to success": lambda result: result.p50_us,
         "p99 time to success": lambda result: result.p99_us,
@@ -174,7 +174,7 @@ def _fleets(warm: Sequence[Result], cold: Sequence[Result], figure: Figure) -> N
     _legend(figure, panels[0])
 
 
-def _capacity(scenario: Scenario, result: Result, figure: Figure) -> None:
+def _capacity(scenario: Scenario, result: SimulationResult, figure: Figure) -> None:
     axes = figure.subplots()
     rate, slots = lowest_rate(scenario), usable_slots(scenario)
     columns = sorted({math.ceil(slots * scale) for scale in (1 / 16, 1 / 8, *_SCALES)})

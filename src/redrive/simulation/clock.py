@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 
-class Clock:
+class SimulationClock:
     """A queue of timed calls. ``now`` is in microseconds and jumps from one call to the next."""
 
     def __init__(self) -> None:

@@ -9,17 +9,17 @@ from itertools import product
 from typing import Final
 
 from redrive.domain.decide import decide
-from redrive.domain.delivery import Cause, Disposition, Standing
+from redrive.domain.delivery import DeadLetterCause, DeliverySnapshot, Disposition
 from redrive.domain.gates import FOREVER
 from redrive.domain.outcome import SUCCESS, WORKER_LOST, Outcome, OutcomeKind, confirmed, ruled_out
 from redrive.domain.policy import OnUnknown
 from redrive.errors import InvalidInput
-from redrive.simulation.clock import Clock
-from redrive.simulation.fleet import Fleet, Scaling, Worker
-from redrive.simulation.result import Log, Result, summarize
+from redrive.simulation.clock import SimulationClock
+from redrive.simulation.fleet import Fleet, Scaling, SimulatedWorker
+from redrive.simulation.result import Measurements, SimulationResult, summarize
 from redrive.simulation.scenario import Scenario
 from redrive.simulation.throttle import Throttle
-from redrive.simulation.workload import Draws, Receiver, Workload
+from redrive.simulation.workload import RandomDraws, SimulatedReceiver, Workload
 from redrive.worker.lanes import Lanes
 
 MAX_RUN_ATTEMPTS: Final = 5_000_000
@@ -31,7 +31,7 @@ def simulate(
     scenario: Scenario,
     fleets: Sequence[Scaling] = tuple(Scaling),
     progress: Callable[[int, int], None] = lambda done, total: None,
-) -> list[Result]:
+) -> list[SimulationResult]:
     """Run each policy on each fleet until every delivery has succeeded or become a dead letter.
 
     Args:
@@ -44,9 +44,11 @@ def simulate(
     """
     workload, count = Workload(scenario), scenario.deliveries
     runs = list(product(fleets, scenario.policies))
-    results: list[Result] = []
+    results: list[SimulationResult] = []
     for fleet, policy in runs:
-        log = _Run(workload, policy, fleet).run(lambda done: progress(len(results) * count + done, len(runs) * count))
+        log = _SimulationRun(workload, policy, fleet).run(
+            lambda done: progress(len(results) * count + done, len(runs) * count)
+        )
         results.append(summarize(workload, policy, fleet, log))
     return results
 
@@ -66,7 +68,7 @@ class _Delivery:
     outcome: Outcome = WORKER_LOST
 
 
-class _Run:
+class _SimulationRun:
     """One policy on one fleet."""
 
     def __init__(self, workload: Workload, policy: str, scaling: Scaling) -> None:
@@ -74,19 +76,19 @@ class _Run:
         self._arrivals = workload.arrivals
         self._policy_name = policy
         self._policy = scenario.policies[policy]
-        self._clock = Clock()
-        self._receiver = Receiver(workload)
+        self._clock = SimulationClock()
+        self._receiver = SimulatedReceiver(workload)
         self._fleet = Fleet(self._clock, scenario.workers, scaling, self._arrivals[0])
         self._throttle = Throttle(self._clock, scenario.limits, scenario.breaker, self._policy.retry_after_cap)
         self._lanes = Lanes(scenario.workers.retry_share)
         self._due_first: deque[_Delivery] = deque()
         self._due_retries: deque[_Delivery] = deque()
         self._by_deadline: deque[_Delivery] = deque()
-        self._running: dict[_Delivery, Worker] = {}
+        self._running: dict[_Delivery, SimulatedWorker] = {}
         self._wake_at = 0
-        self._log = Log()
+        self._log = Measurements()
 
-    def run(self, progress: Callable[[int], None]) -> Log:
+    def run(self, progress: Callable[[int], None]) -> Measurements:
         clock, log, count = self._clock, self._log, len(self._arrivals)
         clock.call_at(self._arrivals[0], self._arrive, 0)
         for termination in self._scenario.terminations:
@@ -131,7 +133,7 @@ class _Run:
         while queue and queue[0].arrived_at + max_age <= self._clock.now:
             delivery = queue.popleft()
             if not (delivery.finished or delivery.leased):
-                self._dead_letter(delivery, Cause.AGE_EXHAUSTED)
+                self._dead_letter(delivery, DeadLetterCause.AGE_EXHAUSTED)
         if queue:
             self._clock.call_at(queue[0].arrived_at + max_age, self._expire, None)
 
@@ -171,7 +173,7 @@ class _Run:
         self._log.starts.append(now)
         self._clock.call_at(now + duration, self._finish, (delivery, worker))
 
-    def _confirm_then_send(self, number: int, draws: Draws) -> tuple[Outcome, int]:
+    def _confirm_then_send(self, number: int, draws: RandomDraws) -> tuple[Outcome, int]:
         """Check for an earlier effect, which takes as long as a request, and send only if there was none."""
         now, check = self._clock.now, min(draws.latency, self._scenario.destination.timeout)
         if settled := confirmed(self._receiver.confirm(number, now, draws)):
@@ -179,7 +181,7 @@ class _Run:
         outcome, duration = self._receiver.respond(number, now, draws)
         return ruled_out(outcome), check + duration
 
-    def _finish(self, attempt: tuple[_Delivery, Worker]) -> None:
+    def _finish(self, attempt: tuple[_Delivery, SimulatedWorker]) -> None:
         delivery, worker = attempt
         if not worker.stopped:
             self._stop_running(delivery)
@@ -213,7 +215,9 @@ class _Run:
             return
         log.unknown += outcome.kind is OutcomeKind.UNKNOWN
         deadline = delivery.arrived_at + policy.max_age
-        before = Standing(Disposition.LEASED, delivery.attempt, policy.max_attempts, deadline, 0, delivery.ambiguous)
+        before = DeliverySnapshot(
+            Disposition.LEASED, delivery.attempt, policy.max_attempts, deadline, 0, delivery.ambiguous
+        )
         after = decide(before, outcome, policy, now, delivery.jitter)
         delivery.leased, delivery.attempt, delivery.ambiguous = False, after.attempt, after.ambiguous
         if after.cause is None:
@@ -221,7 +225,7 @@ class _Run:
         else:
             self._dead_letter(delivery, after.cause)
 
-    def _dead_letter(self, delivery: _Delivery, cause: Cause) -> None:
+    def _dead_letter(self, delivery: _Delivery, cause: DeadLetterCause) -> None:
         delivery.finished = True
         self._log.causes[cause] += 1
         self._log.ambiguous_dead_letters += delivery.ambiguous

@@ -6,7 +6,7 @@ import enum
 from collections import deque
 from dataclasses import dataclass
 
-from redrive.simulation.clock import Clock
+from redrive.simulation.clock import SimulationClock
 from redrive.simulation.scenario import Workers
 
 
@@ -20,7 +20,7 @@ class Scaling(enum.StrEnum):
 
 
 @dataclass(slots=True, eq=False)
-class Worker:
+class SimulatedWorker:
     """One worker process."""
 
     busy: int = 0
@@ -38,11 +38,11 @@ class Fleet:
         cold_starts: The number of workers that had to start during the run.
     """
 
-    def __init__(self, clock: Clock, settings: Workers, scaling: Scaling, start: int) -> None:
+    def __init__(self, clock: SimulationClock, settings: Workers, scaling: Scaling, start: int) -> None:
         self._clock = clock
         self._settings = settings
         self._is_warm = scaling is Scaling.WARM
-        self._running = [Worker() for _ in range(settings.count if self._is_warm else 0)]
+        self._running = [SimulatedWorker() for _ in range(settings.count if self._is_warm else 0)]
         self._starting = 0
         self._uptime = 0
         self._counted_until = start
@@ -60,7 +60,7 @@ class Fleet:
             self._uptime += elapsed * (len(self._running) + self._starting)
             self._counted_until = self._clock.now
 
-    def acquire(self) -> Worker:
+    def acquire(self) -> SimulatedWorker:
         """Occupy a slot of the next available worker."""
         worker = self.available.popleft()
         worker.busy += 1
@@ -68,7 +68,7 @@ class Fleet:
             self.available.append(worker)
         return worker
 
-    def release(self, worker: Worker) -> None:
+    def release(self, worker: SimulatedWorker) -> None:
         """Free one of a worker's slots."""
         if worker.busy == self._settings.slots:
             self.available.append(worker)
@@ -84,7 +84,7 @@ class Fleet:
             self.unstarted -= 1
             self._starting += 1
             self.cold_starts += 1
-            self._clock.call_at(self._clock.now + settings.startup, self._ready, Worker())
+            self._clock.call_at(self._clock.now + settings.startup, self._ready, SimulatedWorker())
 
     def kill(self, count: int) -> None:
         """Stop the ``count`` oldest workers at once. A warm fleet replaces them."""
@@ -93,22 +93,22 @@ class Fleet:
         if self._is_warm:
             self.scale_up(self._settings.count * self._settings.slots)
 
-    def _ready(self, worker: Worker) -> None:
+    def _ready(self, worker: SimulatedWorker) -> None:
         self._starting -= 1
         self._running.append(worker)
         self.available.append(worker)
         self._idle(worker)
 
-    def _idle(self, worker: Worker) -> None:
+    def _idle(self, worker: SimulatedWorker) -> None:
         worker.idle_since = self._clock.now
         if not (self._is_warm or worker.has_idle_timer):
             self._set_idle_timer(worker)
 
-    def _set_idle_timer(self, worker: Worker) -> None:
+    def _set_idle_timer(self, worker: SimulatedWorker) -> None:
         worker.has_idle_timer = True
         self._clock.call_at(worker.idle_since + self._settings.linger, self._stop_if_idle, worker)
 
-    def _stop_if_idle(self, worker: Worker) -> None:
+    def _stop_if_idle(self, worker: SimulatedWorker) -> None:
         worker.has_idle_timer = False
         if worker.busy or worker.stopped:
             return
@@ -117,7 +117,7 @@ class Fleet:
         else:
             self._stop(worker)
 
-    def _stop(self, worker: Worker) -> None:
+    def _stop(self, worker: SimulatedWorker) -> None:
         self._count_uptime()
         worker.stopped = True
         self.unstarted += 1

@@ -20,7 +20,7 @@ _POINTS: Final = 200
 
 
 @dataclass(slots=True)
-class Log:
+class Measurements:
     """Raw measurements. Times are in microseconds, and ``starts`` and ``ends`` are in chronological order."""
 
     starts: list[int] = field(default_factory=list)
@@ -49,7 +49,7 @@ class Sample(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class SimulationResult:
     """The outcome of one policy on one fleet. ``docs/simulation.md`` defines each figure."""
 
     policy: str
@@ -83,13 +83,13 @@ class Result:
         return {one.name: getattr(self, one.name) for one in fields(self) if one.repr}
 
 
-def summarize(workload: Workload, policy: str, fleet: Scaling, log: Log) -> Result:
+def summarize(workload: Workload, policy: str, fleet: Scaling, log: Measurements) -> SimulationResult:
     """Compute the figures of a finished run."""
     scenario, latencies, attempts = workload.scenario, sorted(log.latencies), len(log.starts)
     slots = scenario.workers.count * scenario.workers.slots
     mean_duration = log.busy / attempts if attempts else None
     ceiling = capacity(slots, mean_duration, lowest_rate(scenario), scenario.limits.concurrency)
-    return Result(
+    return SimulationResult(
         policy=policy,
         fleet=fleet,
         delivered=len(latencies),
@@ -151,7 +151,7 @@ def _percentile(ordered: Sequence[int], percent: int) -> int | None:
     return ordered[math.ceil(len(ordered) * percent / 100) - 1] if ordered else None
 
 
-def _timeline(arrivals: Sequence[int], log: Log) -> list[Sample]:
+def _timeline(arrivals: Sequence[int], log: Measurements) -> list[Sample]:
     """Sample the run evenly while deliveries arrive, and then at growing intervals."""
     start, end = arrivals[0], log.ends[-1]
     period = max(arrivals[-1] - start, SECOND)

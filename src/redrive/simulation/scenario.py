@@ -21,7 +21,7 @@ from redrive.domain.policy import JOBS, MAX_ATTEMPTS, WEBHOOKS, Jitter, OnUnknow
 from redrive.domain.toml import decode_toml, parse_toml
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.errors import InvalidInput
-from redrive.simulation.toml_table import Table
+from redrive.simulation.toml_table import TomlTable
 
 MAX_BYTES: Final = 256 * 1024
 MAX_DELIVERIES: Final = 1_000_000
@@ -56,7 +56,7 @@ class Workers:
 
 
 @dataclass(frozen=True, slots=True)
-class Destination:
+class DestinationModel:
     """The receiver or dependency. Its latency is log-normal, and it responds with 429 above its ``quota``."""
 
     latency: int
@@ -67,7 +67,7 @@ class Destination:
 
 
 @dataclass(frozen=True, slots=True)
-class Recovery:
+class RecoveryModel:
     """A ``share`` of deliveries that fail their first ``attempts`` attempts, and until they are ``after`` old."""
 
     share: float
@@ -76,7 +76,7 @@ class Recovery:
 
 
 @dataclass(frozen=True, slots=True)
-class Failures:
+class FailureModel:
     """Random failures. ``invalid`` and ``recovery`` are shares of deliveries, and the others are shares of attempts."""
 
     transient: float
@@ -85,7 +85,7 @@ class Failures:
     lost_ack: float
     slow_ack: float
     slow_ack_latency: int
-    recovery: tuple[Recovery, ...]
+    recovery: tuple[RecoveryModel, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,8 +117,8 @@ class Scenario:
     workers: Workers
     limits: Limit
     breaker: BreakerRules
-    destination: Destination
-    failures: Failures
+    destination: DestinationModel
+    failures: FailureModel
     outages: tuple[Outage, ...]
     terminations: tuple[Termination, ...]
     policies: Mapping[str, Policy]
@@ -165,7 +165,7 @@ def parse(text: str, name: str = "scenario") -> Scenario:
     with errors_at(param="scenario"):
         values = parse_toml(text, name, example='over = "5m"')
     with errors_at(name):
-        root = Table(values, "", [key for key in _keys(Scenario) if key not in ("name", "source")])
+        root = TomlTable(values, "", [key for key in _keys(Scenario) if key not in ("name", "source")])
         workers = _workers(root.table("workers", _keys(Workers)))
         return Scenario(
             name=name,
@@ -175,8 +175,8 @@ def parse(text: str, name: str = "scenario") -> Scenario:
             workers=workers,
             limits=_limits(root),
             breaker=_breaker(root),
-            destination=_destination(root.table("destination", _keys(Destination))),
-            failures=_failures(root.table("failures", _keys(Failures))),
+            destination=_destination(root.table("destination", _keys(DestinationModel))),
+            failures=_failures(root.table("failures", _keys(FailureModel))),
             outages=_outages(root),
             terminations=_terminations(root, workers),
             policies=_policies(root),
@@ -188,7 +188,7 @@ def _keys(model: Any) -> list[str]:
     return [field.name for field in fields(model)]
 
 
-def _arrivals(root: Table) -> tuple[Arrivals, ...]:
+def _arrivals(root: TomlTable) -> tuple[Arrivals, ...]:
     groups = []
     for table in root.tables("arrivals", _keys(Arrivals), MAX_ENTRIES):
         table.require("count", "1000")
@@ -201,7 +201,7 @@ def _arrivals(root: Table) -> tuple[Arrivals, ...]:
     return tuple(groups)
 
 
-def _workers(table: Table) -> Workers:
+def _workers(table: TomlTable) -> Workers:
     return Workers(
         count=table.integer("count", 1, 1, MAX_WORKERS),
         slots=table.integer("slots", 100, 1, 10_000),
@@ -212,7 +212,7 @@ def _workers(table: Table) -> Workers:
     )
 
 
-def _limits(root: Table) -> Limit:
+def _limits(root: TomlTable) -> Limit:
     table = root.table("limits", ("rate", "burst", "concurrency"))
     return table.build(
         Limit,
@@ -222,7 +222,7 @@ def _limits(root: Table) -> Limit:
     )
 
 
-def _breaker(root: Table) -> BreakerRules:
+def _breaker(root: TomlTable) -> BreakerRules:
     table = root.table("breaker", ("enabled", "share", "volume", "window", "open_for", "open_at_most"))
     default = BreakerRules()
     return table.build(
@@ -236,9 +236,9 @@ def _breaker(root: Table) -> BreakerRules:
     )
 
 
-def _destination(table: Table) -> Destination:
+def _destination(table: TomlTable) -> DestinationModel:
     latency = table.duration("latency", SECOND // 10, 1, DAY)
-    return Destination(
+    return DestinationModel(
         latency=latency,
         latency_p99=table.duration("latency_p99", latency, latency, DAY),
         timeout=table.duration("timeout", 30 * SECOND, 1),
@@ -247,30 +247,30 @@ def _destination(table: Table) -> Destination:
     )
 
 
-def _failures(table: Table) -> Failures:
+def _failures(table: TomlTable) -> FailureModel:
     per_attempt = {key: table.share(key) for key in ("transient", "throttled", "lost_ack", "slow_ack")}
     if _exceeds_one(*per_attempt.values()):
         largest = max(per_attempt, key=lambda key: per_attempt[key])
         table.fail(largest, "is too high", f"{', '.join(per_attempt)} must add up to at most 1")
     recovery = []
-    for entry in table.tables("recovery", _keys(Recovery), MAX_ENTRIES):
+    for entry in table.tables("recovery", _keys(RecoveryModel), MAX_ENTRIES):
         entry.require("share", "0.05")
         if "attempts" not in entry:
             entry.require("after", '"5m"')
         attempts = entry.integer("attempts", 0, 0, MAX_ATTEMPTS)
-        recovery.append(Recovery(entry.share("share"), attempts, entry.duration("after", 0)))
+        recovery.append(RecoveryModel(entry.share("share"), attempts, entry.duration("after", 0)))
     invalid = table.share("invalid")
     if _exceeds_one(invalid, *(group.share for group in recovery)):
         table.fail("recovery", "covers too many deliveries", "its shares and failures.invalid must add up to at most 1")
     slow = table.duration("slow_ack_latency", 10 * SECOND, 1, DAY)
-    return Failures(invalid=invalid, slow_ack_latency=slow, recovery=tuple(recovery), **per_attempt)
+    return FailureModel(invalid=invalid, slow_ack_latency=slow, recovery=tuple(recovery), **per_attempt)
 
 
 def _exceeds_one(*shares: float) -> bool:
     return math.fsum(shares) > 1 + 1e-9
 
 
-def _outages(root: Table) -> tuple[Outage, ...]:
+def _outages(root: TomlTable) -> tuple[Outage, ...]:
     outages: list[Outage] = []
     for table in sorted(root.tables("outages", _keys(Outage), MAX_ENTRIES), key=lambda one: one.duration("at", 0)):
         table.require("duration", '"10m"')
@@ -282,7 +282,7 @@ def _outages(root: Table) -> tuple[Outage, ...]:
     return tuple(outages)
 
 
-def _terminations(root: Table, workers: Workers) -> tuple[Termination, ...]:
+def _terminations(root: TomlTable, workers: Workers) -> tuple[Termination, ...]:
     terminations = []
     for table in root.tables("terminations", _keys(Termination), MAX_ENTRIES):
         table.require("at", '"5m"')
@@ -290,7 +290,7 @@ def _terminations(root: Table, workers: Workers) -> tuple[Termination, ...]:
     return tuple(terminations)
 
 
-def _policies(root: Table) -> dict[str, Policy]:
+def _policies(root: TomlTable) -> dict[str, Policy]:
     named = root.table("policies", None)
     if len(named.values) > MAX_POLICIES:
         root.fail("policies", f"has more than {MAX_POLICIES} entries", "move some policies to a copy of the scenario")
@@ -302,7 +302,7 @@ def _policies(root: Table) -> dict[str, Policy]:
     return {name: _policy(named.table(name, ["preset", *_keys(Policy)])) for name in named.values} or dict(PRESETS)
 
 
-def _policy(table: Table) -> Policy:
+def _policy(table: TomlTable) -> Policy:
     preset = PRESETS[table.choice("preset", "jobs", list(PRESETS))]
     # The explicit unit stops Policy from warning about integers that look like seconds.
     durations = {

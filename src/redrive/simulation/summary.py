@@ -8,7 +8,7 @@ from typing import Final
 from redrive.insight.capacity import rate_text
 from redrive.ledger.records import span
 from redrive.simulation.fleet import Scaling
-from redrive.simulation.result import Result
+from redrive.simulation.result import SimulationResult
 from redrive.simulation.scenario import Scenario
 
 FLEET_TITLES: Final = {Scaling.WARM: "Warm fleet", Scaling.FROM_ZERO: "Scale from zero"}
@@ -18,11 +18,11 @@ def _duration(us: int | None) -> str:
     return "-" if us is None else span(us)
 
 
-def _throughput(result: Result) -> str:
+def _throughput(result: SimulationResult) -> str:
     return "-" if result.max_throughput is None else f"{rate_text(result.max_throughput)} ({result.bottleneck})"
 
 
-_ROWS: Final[dict[str, Callable[[Result], int | str]]] = {
+_ROWS: Final[dict[str, Callable[[SimulationResult], int | str]]] = {
     "Delivered": lambda result: result.delivered,
     "Dead letters": lambda result: result.dead_letters,
     "Operator touches": lambda result: result.operator_touches,
@@ -50,15 +50,15 @@ def setup(scenario: Scenario) -> str:
     )
 
 
-def by_fleet(results: Sequence[Result]) -> dict[Scaling, list[Result]]:
+def by_fleet(results: Sequence[SimulationResult]) -> dict[Scaling, list[SimulationResult]]:
     """Group results by fleet, keeping their order."""
-    groups: dict[Scaling, list[Result]] = {}
+    groups: dict[Scaling, list[SimulationResult]] = {}
     for result in results:
         groups.setdefault(result.fleet, []).append(result)
     return groups
 
 
-def rows(results: Sequence[Result]) -> Iterator[list[str]]:
+def rows(results: Sequence[SimulationResult]) -> Iterator[list[str]]:
     """Yield one row per figure: its name, then its value in each result."""
     for name, figure in _ROWS.items():
         yield [name, *(f"{value:,}" if isinstance(value, int) else value for value in map(figure, results))]

@@ -9,13 +9,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from redrive.domain.breaker import BreakerRules, BreakerState, Seen, Window, judge_breaker, speaks
+from redrive.domain.breaker import BreakerRules, BreakerState, BreakerWindow, LatestAttempts, judge_breaker, speaks
 from redrive.domain.gates import FOREVER, UNSAID_US, Breaker, Limit, blocked_until, blocks, paced
 from redrive.domain.outcome import DELIVERED, Outcome
 from redrive.domain.units import SECOND
 from redrive.ledger.limits.adaptive_rate import QUIET_US, STEP_US
 from redrive.simulation.bucket import Bucket
-from redrive.simulation.clock import Clock
+from redrive.simulation.clock import SimulationClock
 from redrive.worker.tally import ASKS, INTERVAL_S
 
 _REPORT_US: Final = int(INTERVAL_S * SECOND)
@@ -39,7 +39,7 @@ class Throttle:
         throttled: The number of 429 responses.
     """
 
-    def __init__(self, clock: Clock, limit: Limit, rules: BreakerRules, retry_after_cap: int) -> None:
+    def __init__(self, clock: SimulationClock, limit: Limit, rules: BreakerRules, retry_after_cap: int) -> None:
         self._clock = clock
         self._rules = rules
         self._retry_after_cap = retry_after_cap
@@ -105,7 +105,9 @@ class Throttle:
         self._open_until = lease_end
         healthy, started = speaks(outcome), self._state.since
         if healthy is not None:
-            self._judge(Window(0, 0), Seen(started, None) if healthy else Seen(None, started))
+            self._judge(
+                BreakerWindow(0, 0), LatestAttempts(started, None) if healthy else LatestAttempts(None, started)
+            )
 
     def _schedule_report(self) -> None:
         self._clock.call_at(self._clock.now + _REPORT_US, self._report, self._tally)
@@ -123,14 +125,14 @@ class Throttle:
             self._window_succeeded += tally.succeeded
             self._window_failed += tally.failed
             if self._window_failed >= rules.share * rules.volume:  # fewer failures cannot open the breaker
-                self._judge(Window(self._window_succeeded, self._window_failed, since), Seen())
+                self._judge(BreakerWindow(self._window_succeeded, self._window_failed, since), LatestAttempts())
                 if tally.failed:
                     self._reports_left = ASKS  # the breaker may still open without further results
         tally.succeeded = tally.failed = tally.throttled = tally.longest = 0
         if self._reports_left:
             self._schedule_report()
 
-    def _judge(self, window: Window, seen: Seen) -> None:
+    def _judge(self, window: BreakerWindow, seen: LatestAttempts) -> None:
         if move := judge_breaker(self._rules, self._clock.now, self._state, window, seen):
             self.openings += self._state.breaker is Breaker.CLOSED
             self._state = BreakerState(move.breaker, self._clock.now, move.opens)

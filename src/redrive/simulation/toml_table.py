@@ -16,7 +16,7 @@ from redrive.ledger.records import span
 T = TypeVar("T")
 
 
-class Table:
+class TomlTable:
     """A table at the dotted ``path``, whose keys must be among ``keys`` unless that is None.
 
     Each getter returns its default if the key is absent, and raises :class:`InvalidInput` if the value is invalid.
@@ -57,14 +57,14 @@ class Table:
         except InvalidInput as exc:
             self.fail(exc.param or "", f"is invalid: {exc.message}", exc.hint or "use a value in that range")
 
-    def table(self, key: str, keys: Sequence[str] | None) -> Table:
+    def table(self, key: str, keys: Sequence[str] | None) -> TomlTable:
         """Return a nested table, which is empty if absent."""
         value = self.values.get(key, {})
         if not isinstance(value, dict):
             self.fail(key, "must be a table", f"write [{self._name(key)}] on its own line, with its keys below")
-        return Table(value, self._name(key), keys)
+        return TomlTable(value, self._name(key), keys)
 
-    def tables(self, key: str, keys: Sequence[str], most: int) -> list[Table]:
+    def tables(self, key: str, keys: Sequence[str], most: int) -> list[TomlTable]:
         """Return an array of tables, numbered from 1 in errors. A single table counts as an array of one."""
         value = self.values.get(key, [])
         if isinstance(value, dict):
@@ -73,7 +73,7 @@ class Table:
             self.fail(key, "must be a list of tables", f"write [[{self._name(key)}]] above the keys of each entry")
         if len(value) > most:
             self.fail(key, f"has more than {most:,} entries", "merge or remove entries")
-        return [Table(item, f"{self._name(key)}[{number}]", keys) for number, item in enumerate(value, 1)]
+        return [TomlTable(item, f"{self._name(key)}[{number}]", keys) for number, item in enumerate(value, 1)]
 
     def integer(self, key: str, default: T, least: int, most: int) -> int | T:
         """Return a whole number within inclusive bounds."""

@@ -18,7 +18,7 @@ from typing import Final
 
 from redrive.domain.outcome import DELIVERED, Category, Outcome, OutcomeKind
 from redrive.simulation.bucket import Bucket
-from redrive.simulation.scenario import Destination, Outage, Recovery, Scenario
+from redrive.simulation.scenario import DestinationModel, Outage, RecoveryModel, Scenario
 
 _ERROR: Final = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_5XX, 503)
 _INVALID: Final = Outcome(OutcomeKind.PERMANENT, Category.PAYLOAD_INVALID)
@@ -31,7 +31,7 @@ _QUANTILES: Final = 2048
 _MAX_SHARED_DRAWS: Final = 100_000
 
 
-def _latencies(destination: Destination) -> list[int]:
+def _latencies(destination: DestinationModel) -> list[int]:
     normal = NormalDist().inv_cdf
     sigma = math.log(destination.latency_p99 / destination.latency) / normal(0.99)
     return [
@@ -56,8 +56,8 @@ class Workload:
         self.arrivals = sorted(one.at + int(draw() * one.over) for one in scenario.arrivals for _ in range(one.count))
         self.latencies = _latencies(scenario.destination)
         self.invalid: set[int] = set()
-        self.recovering: dict[int, Recovery] = {}
-        self.draws: dict[tuple[int, int], Draws] = {}
+        self.recovering: dict[int, RecoveryModel] = {}
+        self.draws: dict[tuple[int, int], RandomDraws] = {}
         recovery = scenario.failures.recovery
         bounds = list(accumulate((group.share for group in recovery), initial=scenario.failures.invalid))
         for delivery in range(len(self.arrivals)):
@@ -69,7 +69,7 @@ class Workload:
 
 
 @dataclass(slots=True)
-class Draws:
+class RandomDraws:
     """The random values of one attempt: its latency in microseconds, and three numbers in [0, 1)."""
 
     latency: int
@@ -78,7 +78,7 @@ class Draws:
     jitter: float
 
 
-class Receiver:
+class SimulatedReceiver:
     """The destination during one run.
 
     Attributes:
@@ -100,7 +100,7 @@ class Receiver:
         self.admitted = 0
         self.duplicates = 0
 
-    def draw(self, delivery: int) -> Draws:
+    def draw(self, delivery: int) -> RandomDraws:
         """Return the random values of a delivery's next attempt."""
         self._requests[delivery] = request = self._requests[delivery] + 1
         shared = self._workload.draws
@@ -108,16 +108,16 @@ class Receiver:
             key = _KEY.pack(self._scenario.seed, delivery, request)
             quantile, outage, failure, jitter = _DRAWS.unpack_from(blake2s(key).digest())
             latency = self._workload.latencies[quantile * _QUANTILES >> 32]
-            draws = Draws(latency, outage * _SCALE, failure * _SCALE, jitter * _SCALE)
+            draws = RandomDraws(latency, outage * _SCALE, failure * _SCALE, jitter * _SCALE)
             if len(shared) < _MAX_SHARED_DRAWS:
                 shared[delivery, request] = draws
         return draws
 
-    def confirm(self, delivery: int, now: int, draws: Draws) -> bool | None:
+    def confirm(self, delivery: int, now: int, draws: RandomDraws) -> bool | None:
         """Return whether a delivery has taken effect, or None if an outage prevents the check."""
         return None if self._outage(now, draws) else bool(self._took_effect[delivery])
 
-    def respond(self, delivery: int, now: int, draws: Draws) -> tuple[Outcome, int]:
+    def respond(self, delivery: int, now: int, draws: RandomDraws) -> tuple[Outcome, int]:
         """Process a request, and return the outcome that its sender sees and the attempt's duration."""
         outcome, duration = self._refusal(delivery, now, draws), draws.latency
         self.admitted += outcome is not self._throttled
@@ -136,7 +136,7 @@ class Receiver:
             return _TIMEOUT, self._destination.timeout
         return outcome, duration
 
-    def _refusal(self, delivery: int, now: int, draws: Draws) -> Outcome | None:
+    def _refusal(self, delivery: int, now: int, draws: RandomDraws) -> Outcome | None:
         """Return the outcome of a request that has no effect, or None if the request takes effect."""
         if self._quota is not None:
             if now < self._quota.next_token_at:
@@ -155,7 +155,7 @@ class Receiver:
             return _ERROR
         return _ERROR if draws.failure < failures.throttled + failures.transient else None
 
-    def _outage(self, now: int, draws: Draws) -> Outage | None:
+    def _outage(self, now: int, draws: RandomDraws) -> Outage | None:
         if started := bisect_right(self._outage_starts, now):
             outage = self._scenario.outages[started - 1]
             if now < outage.at + outage.duration and draws.outage < outage.share:

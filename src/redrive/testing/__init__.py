@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from redrive.testing.clock import Clock
-    from redrive.testing.inbox import Inbox
-    from redrive.testing.sandbox import ANYTHING, Sandbox, WorkDied
+    from redrive.testing.inbox import SandboxReceiver
+    from redrive.testing.sandbox import ANYTHING, Sandbox, UnexpectedDeadLetters
 
-__all__ = ["ANYTHING", "Clock", "Inbox", "Sandbox", "WorkDied"]
+__all__ = ["ANYTHING", "Clock", "Sandbox", "SandboxReceiver", "UnexpectedDeadLetters"]
 
-_HOME = {"Clock": "clock", "Inbox": "inbox"}
+_HOME = {"Clock": "clock", "SandboxReceiver": "inbox"}
 
 
 def __getattr__(name: str) -> object:

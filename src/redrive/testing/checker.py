@@ -36,14 +36,14 @@ from typing import Any, Final
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import to_text
 from redrive.testing.evidence import (
-    Ledger,
+    LedgerSnapshot,
     Lines,
     attach_effects,
     attach_requests,
     read_ledger,
     read_lines,
 )
-from redrive.testing.rules import WORDS, Rules
+from redrive.testing.rules import WORDS, GuaranteeRules
 
 RULES: Final = (
     "lost",
@@ -65,7 +65,7 @@ _LISTED: Final = 40
 
 
 @dataclass(frozen=True, slots=True)
-class Problem:
+class CheckerProblem:
     """One rule violation."""
 
     rule: str
@@ -78,11 +78,11 @@ class Problem:
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
+class CheckerReport:
     """The totals and rule violations found by :func:`check`."""
 
     counts: Mapping[str, int]
-    problems: tuple[Problem, ...]
+    problems: tuple[CheckerProblem, ...]
 
     @property
     def ok(self) -> bool:
@@ -107,7 +107,7 @@ def check(
     *,
     drained: bool = True,
     grace_s: float = 5.0,
-) -> Report:
+) -> CheckerReport:
     """Cross-check the logs against the ledger.
 
     Each log is a JSON Lines file or an iterable of its objects; see :mod:`redrive.testing.evidence`.
@@ -126,24 +126,26 @@ def check(
     strangers = attach_requests(ledger, seen) + attach_effects(ledger, steps)
     acknowledged, tried = _producer(produced)
     now = max(ledger.now, time.time_ns() // 1000) if drained else ledger.now
-    problems: list[Problem] = []
+    problems: list[CheckerProblem] = []
     counts: Counter[str] = Counter()
     for name, body in acknowledged.items():
-        problems += [Problem("lost", name, message) for message in _lost(ledger, name)]
-        problems += [Problem("altered", name, message) for message in _handed_over(ledger, name, body)]
+        problems += [CheckerProblem("lost", name, message) for message in _lost(ledger, name)]
+        problems += [CheckerProblem("altered", name, message) for message in _handed_over(ledger, name, body)]
     for name in sorted(set(strangers)):
-        problems.append(Problem("unexpected", name, "observed but not on the ledger"))
+        problems.append(CheckerProblem("unexpected", name, "observed but not on the ledger"))
     watched = {WEBHOOK} if effects is None else None
     for name, case in ledger.cases.items():
         event = case.facts["event_id"]
         if name not in tried and (event is None or to_text("evt", event) not in tried):
-            problems.append(Problem("unexpected", name, "on the ledger but not submitted by any producer"))
+            problems.append(CheckerProblem("unexpected", name, "on the ledger but not submitted by any producer"))
         if case.facts["disposition"] is None:
             if name not in acknowledged:
-                problems.append(Problem("lost", name, "the delivery has no state"))
+                problems.append(CheckerProblem("lost", name, "the delivery has no state"))
             continue
-        rules = Rules(case, ledger, oracle=watched is None or case.facts["handler"] in watched)
-        problems += [Problem(rule, name, message) for rule, message in rules.broken(now, drained, int(grace_s * 1e6))]
+        rules = GuaranteeRules(case, ledger, oracle=watched is None or case.facts["handler"] in watched)
+        problems += [
+            CheckerProblem(rule, name, message) for rule, message in rules.broken(now, drained, int(grace_s * 1e6))
+        ]
         counts.update(rules.counts())
     order = {rule: number for number, rule in enumerate(RULES)}
     problems.sort(key=lambda problem: (order[problem.rule], problem.delivery))
@@ -155,7 +157,7 @@ def check(
         "handler_calls": sum(step["step"] == "start" for step in steps),
     }
     names = ("attempts", *WORDS, "held", "unknown", "late", "recovered", "duplicates_explained")
-    return Report({**head, **{name: counts[name] for name in names}}, tuple(problems))
+    return CheckerReport({**head, **{name: counts[name] for name in names}}, tuple(problems))
 
 
 def _producer(lines: list[Mapping[str, Any]]) -> tuple[dict[str, str | None], set[str]]:
@@ -170,7 +172,7 @@ def _producer(lines: list[Mapping[str, Any]]) -> tuple[dict[str, str | None], se
     return acknowledged, tried
 
 
-def _lost(ledger: Ledger, name: str) -> Iterator[str]:
+def _lost(ledger: LedgerSnapshot, name: str) -> Iterator[str]:
     case = ledger.cases.get(name)
     if case is None or name not in ledger.identities:
         yield "acknowledged but not on the ledger"
@@ -178,7 +180,7 @@ def _lost(ledger: Ledger, name: str) -> Iterator[str]:
         yield "acknowledged but has no valid state"
 
 
-def _handed_over(ledger: Ledger, name: str, body: str | None) -> Iterator[str]:
+def _handed_over(ledger: LedgerSnapshot, name: str, body: str | None) -> Iterator[str]:
     case = ledger.cases.get(name)
     if case is not None and body is not None and hashlib.sha256(case.facts["payload"]).hexdigest() != body:
         yield "the stored payload differs from the submitted payload"

@@ -35,7 +35,7 @@ class Clock:
         """
         self._us += duration_us(by, "by")
 
-    def reach(self, at_us: int) -> None:
+    def advance_to(self, at_us: int) -> None:
         """Move the clock forward to a given time. Do nothing if that time has passed.
 
         Args:

@@ -6,7 +6,7 @@ The **producer log** (:class:`ProducerLog`) has a ``tried`` line before each enq
 The **ledger** is read in one read-only transaction with the checker's own SQL, so that a bug in the engine's queries
 cannot hide itself.
 
-The **oracle** is the receiver's log (:class:`redrive.testing.receiver.Seen`) or, for Python jobs, an
+The **oracle** is the receiver's log (:class:`redrive.testing.receiver.RecordedRequest`) or, for Python jobs, an
 :class:`EffectsLog` written by the handler.
 """
 
@@ -71,14 +71,14 @@ class EffectsLog(_JsonLines):
         self._write({"step": step, "delivery": delivery, "attempt": f"{generation}.{attempt}", "fence": fence})
 
 
-class Row(Protocol):
+class LedgerRow(Protocol):
     """A row of the ledger, whichever driver read it."""
 
     def __getitem__(self, column: str, /) -> Any: ...
 
 
 @dataclass(frozen=True, slots=True)
-class Sighting:
+class ObservedAttempt:
     """An attempt as observed by the receiver or handler."""
 
     at_us: int
@@ -96,15 +96,15 @@ class Sighting:
 
 
 @dataclass(slots=True)
-class Case:
+class DeliveryEvidence:
     """Everything known about one delivery."""
 
-    facts: Row
-    attempts: list[Row] = field(default_factory=list)
-    generations: list[Row] = field(default_factory=list)
-    dead: list[Row] = field(default_factory=list)
-    transitions: list[Row] = field(default_factory=list)
-    sightings: list[Sighting] = field(default_factory=list)
+    facts: LedgerRow
+    attempts: list[LedgerRow] = field(default_factory=list)
+    generations: list[LedgerRow] = field(default_factory=list)
+    dead: list[LedgerRow] = field(default_factory=list)
+    transitions: list[LedgerRow] = field(default_factory=list)
+    sightings: list[ObservedAttempt] = field(default_factory=list)
 
     @property
     def name(self) -> str:
@@ -117,18 +117,18 @@ class Case:
         fences: list[int] = [self.facts["fence"] or 0, *(attempt["fence"] for attempt in self.attempts)]
         return max(fences)
 
-    def of(self, generation: int) -> list[Row]:
+    def of(self, generation: int) -> list[LedgerRow]:
         """Return the attempts of the original run (generation 0) or of one replay, in order."""
         return [attempt for attempt in self.attempts if attempt["generation"] == generation]
 
 
 @dataclass(slots=True)
-class Ledger:
+class LedgerSnapshot:
     """A snapshot of the ledger rows that the checker needs."""
 
     now: int
     identities: list[str]
-    cases: dict[str, Case]
+    cases: dict[str, DeliveryEvidence]
     policies: dict[int, dict[str, Any]]
     destinations: dict[str, dict[str, Any]]
 
@@ -147,19 +147,19 @@ def _sql(dialect: Dialect) -> dict[str, str]:
     return statements.read(resources.files("redrive.testing") / "sql", dialect)
 
 
-def read_ledger(place: Path | str) -> Ledger:
+def read_ledger(place: Path | str) -> LedgerSnapshot:
     """Read a snapshot of the ledger from a SQLite file or a ``postgresql://`` URL.
 
     Raises the driver's exception, such as :class:`sqlite3.Error`, if the ledger does not exist.
     """
     with _postgres(str(place)) if is_postgres(str(place)) else _sqlite(place) as rows:
-        by_seq = {row["seq"]: Case(row) for row in rows("deliveries")}
+        by_seq = {row["seq"]: DeliveryEvidence(row) for row in rows("deliveries")}
         for table in ("attempts", "generations", "dead_letters", "transitions"):
             for row in rows(table):
                 case = by_seq.get(row["seq"])
                 if case is not None:
                     getattr(case, "dead" if table == "dead_letters" else table).append(row)
-        return Ledger(
+        return LedgerSnapshot(
             rows("clock")[0]["now"],
             [to_text("dlv", row["delivery_id"]) for row in rows("identities")],
             {case.name: case for case in by_seq.values()},
@@ -168,7 +168,7 @@ def read_ledger(place: Path | str) -> Ledger:
         )
 
 
-Rows = Callable[[str], Sequence[Row]]
+Rows = Callable[[str], Sequence[LedgerRow]]
 
 
 @contextmanager
@@ -194,7 +194,7 @@ def _postgres(url: str) -> Iterator[Rows]:
         yield lambda name: conn.execute(texts[name].replace("{schema}", parsed.schema).encode()).fetchall()
 
 
-def attach_requests(ledger: Ledger, requests: Iterable[Mapping[str, Any]]) -> list[str]:
+def attach_requests(ledger: LedgerSnapshot, requests: Iterable[Mapping[str, Any]]) -> list[str]:
     """Attach each request to its delivery. Return the delivery IDs missing from the ledger."""
     strangers = []
     known: dict[str, dict[str, int]] = {}
@@ -210,7 +210,7 @@ def attach_requests(ledger: Ledger, requests: Iterable[Mapping[str, Any]]) -> li
         answer = seen["answer"]
         success = isinstance(answer, int) and 200 <= answer < 300
         case.sightings.append(
-            Sighting(
+            ObservedAttempt(
                 seen["at_us"],
                 seen["attempt"],
                 known[name].get(seen["attempt_id"], 0),
@@ -224,7 +224,7 @@ def attach_requests(ledger: Ledger, requests: Iterable[Mapping[str, Any]]) -> li
     return strangers
 
 
-def attach_effects(ledger: Ledger, effects: Iterable[Mapping[str, Any]]) -> list[str]:
+def attach_effects(ledger: LedgerSnapshot, effects: Iterable[Mapping[str, Any]]) -> list[str]:
     """Attach each handler step to its delivery. Return the delivery IDs missing from the ledger."""
     strangers = []
     for step in effects:
@@ -234,5 +234,5 @@ def attach_effects(ledger: Ledger, effects: Iterable[Mapping[str, Any]]) -> list
             continue
         done = step["step"] == "effect"
         fence = step["fence"] if step["fence"] <= case.newest else 0
-        case.sightings.append(Sighting(step["at_us"], step["attempt"], fence, not done, done, done))
+        case.sightings.append(ObservedAttempt(step["at_us"], step["attempt"], fence, not done, done, done))
     return strangers

@@ -16,7 +16,7 @@ _OK: Final[tuple[int, Mapping[str, str], bytes]] = (204, {}, b"")
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class SandboxRequest:
     """One request that reached the inbox."""
 
     headers: Mapping[str, str]
@@ -35,13 +35,13 @@ class Request:
         return json.loads(self.body)
 
 
-class Inbox:
+class SandboxReceiver:
     """A webhook receiver for tests. It listens on a free port of 127.0.0.1 until :meth:`close` is called."""
 
     def __init__(self) -> None:
         self.secret = generate_secret()
-        """The secret used to verify signatures; see :attr:`Request.signed`."""
-        self.requests: list[Request] = []
+        """The secret used to verify signatures; see :attr:`SandboxRequest.signed`."""
+        self.requests: list[SandboxRequest] = []
         """The requests received, oldest first."""
         self._answers: deque[tuple[int, Mapping[str, str], bytes]] = deque()
         self._lock = threading.Lock()
@@ -59,7 +59,7 @@ class Inbox:
         """The URL to register as a destination."""
         return f"http://127.0.0.1:{self.port}/"
 
-    def answer(
+    def queue_response(
         self, status: int, *, headers: Mapping[str, str] | None = None, body: bytes = b"", times: int = 1
     ) -> None:
         """Queue a response. Responses are used in order, and the inbox returns 204 when none is queued.
@@ -84,12 +84,12 @@ class Inbox:
         except (SignatureInvalid, ValueError):
             signed = False
         with self._lock:
-            self.requests.append(Request(headers, body, signed))
+            self.requests.append(SandboxRequest(headers, body, signed))
             return self._answers.popleft() if self._answers else _OK
 
 
-def _handler(inbox: Inbox) -> type[BaseHTTPRequestHandler]:
-    class Handler(BaseHTTPRequestHandler):
+def _handler(inbox: SandboxReceiver) -> type[BaseHTTPRequestHandler]:
+    class RequestHandler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
         def do_POST(self) -> None:
@@ -107,4 +107,4 @@ def _handler(inbox: Inbox) -> type[BaseHTTPRequestHandler]:
         def log_message(self, *args: object) -> None:
             """Keep access logs out of the test output."""
 
-    return Handler
+    return RequestHandler

@@ -22,8 +22,8 @@ targets return 200. Each response is one of:
 
 Add ``"effect": true`` to log the request as processed regardless of the response. By default only 2xx counts.
 
-**Log.** One :class:`Seen` object per line, fsynced before the response is sent. Concurrent requests share an fsync.
-A receiver restarted on the same log resumes its request counts.
+**Log.** One :class:`RecordedRequest` object per line, fsynced before the response is sent. Concurrent requests share an
+fsync. A receiver restarted on the same log resumes its request counts.
 """
 
 from __future__ import annotations
@@ -44,15 +44,15 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any, Final, Literal, Self, TypedDict
 
-from redrive.testing.script import Answer, Plan, Script
-from redrive.testing.wire import Connection
+from redrive.testing.script import Answer, ResponseScript, Script
+from redrive.testing.wire import ReceiverConnection
 from redrive.webhooks.signing import SignatureInvalid, verify
 
 START_S: Final = 10.0
 STOP_S: Final = 10.0
 
 
-class Seen(TypedDict):
+class RecordedRequest(TypedDict):
     """One request, as the receiver saw it. Nothing in it comes from the ledger."""
 
     at_us: int
@@ -76,7 +76,7 @@ class Seen(TypedDict):
     """How many requests this delivery has made to this path, this one included."""
 
 
-class Log:
+class RequestLog:
     """An append-only log that fsyncs lines in batches before running their callbacks."""
 
     def __init__(self, path: Path) -> None:
@@ -116,10 +116,12 @@ class Log:
         self._file.close()
 
 
-class Oracle:
+class ReceiverState:
     """State shared by all connections: the script, log, request counts and secrets."""
 
-    def __init__(self, plan: Plan, log: Log, counts: Counter[tuple[str, str]], secrets: Sequence[str]) -> None:
+    def __init__(
+        self, plan: ResponseScript, log: RequestLog, counts: Counter[tuple[str, str]], secrets: Sequence[str]
+    ) -> None:
         self._plan = plan
         self._log = log
         self._counts = counts
@@ -135,7 +137,7 @@ class Oracle:
         answer = self._plan.answer(path, delivery, n)
         status = answer.get("status")
         kind: Any = status or ("hang" if "hang_s" in answer else "rst" if "rst" in answer else "close")
-        seen = Seen(
+        seen = RecordedRequest(
             at_us=at_us,
             path=path,
             delivery=delivery,
@@ -165,7 +167,7 @@ class Oracle:
         return "ok"
 
 
-def read_log(path: Path) -> list[Seen]:
+def read_log(path: Path) -> list[RecordedRequest]:
     """Parse a receiver log. An incomplete last line is ignored, since its request got no response."""
     data = path.read_bytes() if path.exists() else b""
     return [json.loads(line) for line in data[: data.rfind(b"\n") + 1].splitlines()]
@@ -191,7 +193,7 @@ class Receiver:
         host: str = "127.0.0.1",
         port: int = 0,
     ) -> None:
-        Plan(script or {})
+        ResponseScript(script or {})
         self._own = tempfile.TemporaryDirectory(prefix="redrive-receiver-") if folder is None else None
         self.folder = Path(self._own.name if folder is None and self._own is not None else folder or ".")
         self.folder.mkdir(parents=True, exist_ok=True)
@@ -237,7 +239,7 @@ class Receiver:
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"http://{host}:{self.port}{path}"
 
-    def requests(self) -> list[Seen]:
+    def requests(self) -> list[RecordedRequest]:
         """Return all requests so far, in log order."""
         return read_log(self.log)
 
@@ -266,7 +268,7 @@ class Receiver:
 
 
 async def serve(
-    plan: Plan,
+    plan: ResponseScript,
     log_path: Path,
     port_file: Path,
     *,
@@ -277,15 +279,15 @@ async def serve(
 ) -> None:
     """Listen until SIGTERM or SIGINT, or until ``until_eof`` ends."""
     counts = Counter((seen["path"], seen["delivery"]) for seen in read_log(log_path))
-    log = Log(_repaired(log_path))
-    oracle = Oracle(plan, log, counts, secrets)
+    log = RequestLog(_repaired(log_path))
+    oracle = ReceiverState(plan, log, counts, secrets)
     loop = asyncio.get_running_loop()
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
     if until_eof is not None:
         loop.add_reader(until_eof, lambda: None if os.read(until_eof.fileno(), 4096) else stop.set())
-    server = await loop.create_server(lambda: Connection(oracle.receive), host, port, backlog=1024)
+    server = await loop.create_server(lambda: ReceiverConnection(oracle.receive), host, port, backlog=1024)
     temporary = port_file.with_name(port_file.name + ".new")
     temporary.write_text(f"{server.sockets[0].getsockname()[1]}\n")
     temporary.replace(port_file)
@@ -320,7 +322,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             parser.error("--secret must be env:NAME, where NAME is a variable that is set")
         secrets.append(value)
     try:
-        plan = Plan(json.loads(options.script.read_text()))
+        plan = ResponseScript(json.loads(options.script.read_text()))
     except (OSError, ValueError, TypeError, AttributeError) as exc:
         parser.error(f"--script: {exc}")
     until_eof = sys.stdin.buffer if options.until_eof else None

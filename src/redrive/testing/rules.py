@@ -9,7 +9,7 @@ from fractions import Fraction
 from itertools import pairwise
 from typing import Final
 
-from redrive.testing.evidence import Case, Ledger, Row, Sighting
+from redrive.testing.evidence import DeliveryEvidence, LedgerRow, LedgerSnapshot, ObservedAttempt
 
 WORDS: Final = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
 """State names, indexed by their stored number."""
@@ -25,18 +25,18 @@ _JITTER: Final = {"full": Fraction(0), "equal": Fraction(1, 2), "none": Fraction
 Found = Iterator[tuple[str, str]]
 
 
-def _waits(attempts: list[Row]) -> int:
+def _waits(attempts: list[LedgerRow]) -> int:
     """Count the attempts that the receiver asked to postpone, which do not use up the budget."""
     return sum(bool(attempt["flags"] & _TOLD_TO_WAIT) for attempt in attempts)
 
 
-class Rules:
+class GuaranteeRules:
     """Checks one delivery's recorded history against redrive's guarantees.
 
     Only the rules named ``fold`` and ``overdue`` use the delivery's current state row.
     """
 
-    def __init__(self, case: Case, ledger: Ledger, *, oracle: bool) -> None:
+    def __init__(self, case: DeliveryEvidence, ledger: LedgerSnapshot, *, oracle: bool) -> None:
         self.case, self.facts = case, case.facts
         self.ledger = ledger
         self.oracle = oracle
@@ -204,11 +204,11 @@ class Rules:
             if attempt["next_at"] is not None:
                 yield from self._delay(attempt)
 
-    def _rescheduled(self, generation: int, before_fence: int) -> Row | None:
+    def _rescheduled(self, generation: int, before_fence: int) -> LedgerRow | None:
         moves = (row for row in reversed(self.case.transitions) if row["kind"] == "rescheduled")
         return next((row for row in moves if row["generation"] == generation and row["fence"] < before_fence), None)
 
-    def _delay(self, attempt: Row) -> Iterator[str]:
+    def _delay(self, attempt: LedgerRow) -> Iterator[str]:
         policy = self.ledger.policies[self.grants[attempt["generation"]][2]]
         grown = policy["base"] * Fraction(round(policy["factor"] * 1000), 1000) ** (attempt["number"] - 1)
         ceiling = int(min(grown, policy["cap"]))
@@ -225,7 +225,7 @@ class Rules:
 
     # Recorded outcomes compared with observed outcomes.
 
-    def _hits(self, fence: int) -> list[Sighting]:
+    def _hits(self, fence: int) -> list[ObservedAttempt]:
         return [sighting for sighting in self.seen if sighting.fence == fence and sighting.success]
 
     def untrue(self) -> Iterator[str]:
@@ -295,7 +295,7 @@ class Rules:
             elif letters and not self._cause(letters[0]["cause"], attempts, self.grants[generation][0]):
                 yield f"the dead letter's cause {letters[0]['cause']} does not match the attempts"
 
-    def _cause(self, cause: str, attempts: list[Row], most: int) -> bool:
+    def _cause(self, cause: str, attempts: list[LedgerRow], most: int) -> bool:
         last = attempts[-1] if attempts else None
         counted = len(attempts) - _waits(attempts)
         if cause == "age_exhausted":

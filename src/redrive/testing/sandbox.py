@@ -25,7 +25,7 @@ from redrive.queues.url import DATABASE
 from redrive.runtime.runner import run_loop
 from redrive.tasks.task import Task
 from redrive.testing.clock import Clock
-from redrive.testing.inbox import Inbox
+from redrive.testing.inbox import SandboxReceiver
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
@@ -54,12 +54,12 @@ ANYTHING: Final = _Anything()
 """A wildcard that compares equal to any value."""
 
 
-class WorkDied(AssertionError):
+class UnexpectedDeadLetters(AssertionError):
     """A drain produced unexpected dead letters. ``__cause__`` is the last exception raised by a handler."""
 
 
 @dataclass(frozen=True, slots=True)
-class Work:
+class SandboxDelivery:
     """A delivery and its payload."""
 
     view: DeliveryView
@@ -90,7 +90,7 @@ class Sandbox:
         self.app = app
         self.clock = clock or Clock()
         self._given = ledger
-        self._inboxes: list[Inbox] = []
+        self._inboxes: list[SandboxReceiver] = []
         self._draining = threading.Lock()
 
     def __enter__(self) -> Self:
@@ -138,32 +138,32 @@ class Sandbox:
             may_die: Allow deliveries to be dead-lettered. Defaults to False.
 
         Raises:
-            WorkDied: A delivery was dead-lettered and ``may_die`` is False.
+            UnexpectedDeadLetters: A delivery was dead-lettered and ``may_die`` is False.
             AssertionError: A handler is still running after its timeout, or work remains after 1,000 clock advances.
         """
         run_loop(self.drain_async(may_die=may_die))
 
     async def drain_async(self, *, may_die: bool = False) -> None:
         """Run :meth:`drain` on the current event loop."""
-        known = {letter.delivery for letter in await asyncio.to_thread(self.dead)}
-        with _Raised() as raised:
+        known = {letter.delivery for letter in await asyncio.to_thread(self.dead_letters)}
+        with _ExceptionRecorder() as raised:
             for _ in range(MOST):
                 rest = await self.app.work(burst=True)
                 if stuck := await asyncio.to_thread(self._stuck_handlers):
                     raise AssertionError(f"handlers are still running after their timeout: {', '.join(stuck)}")
                 if rest is None or rest.next_due_at is None:
                     break
-                self.clock.reach(rest.next_due_at)
+                self.clock.advance_to(rest.next_due_at)
             else:
                 raise AssertionError(f"there is still work after the clock has moved {MOST} times")
-        died = [letter for letter in await asyncio.to_thread(self.dead) if letter.delivery not in known]
+        died = [letter for letter in await asyncio.to_thread(self.dead_letters) if letter.delivery not in known]
         if died and not may_die:
             listed = "\n".join(
                 f"  {letter.event_type or letter.handler} {letter.delivery}: {letter.cause}, last {letter.category}, "
                 f"after {letter.attempts} attempts"
                 for letter in died
             )
-            raise WorkDied(f"{len(died)} dead, with may_die=False:\n{listed}") from raised.last
+            raise UnexpectedDeadLetters(f"{len(died)} dead, with may_die=False:\n{listed}") from raised.last
 
     async def _drain_for_result(self) -> None:
         """Drain for a caller that waits for a result. Callers take turns, so the clock never moves during a job."""
@@ -183,11 +183,11 @@ class Sandbox:
 
     # Inspection.
 
-    def dead(self) -> Sequence[DeadLetterView]:
+    def dead_letters(self) -> Sequence[DeadLetterView]:
         """Return up to 1,000 dead letters, newest first."""
-        return self.app.operations.dead(limit=MOST).items
+        return self.app.operations.dead_letters(limit=MOST).items
 
-    def work(self, name: str | Task[..., Any] | None = None, *, connection: Any = None) -> list[Work]:
+    def deliveries(self, name: str | Task[..., Any] | None = None, *, connection: Any = None) -> list[SandboxDelivery]:
         """Return the accepted deliveries, oldest first. Only the newest 1,000 are considered.
 
         Args:
@@ -197,7 +197,7 @@ class Sandbox:
         if isinstance(name, Task):
             name = name.name
 
-        def query(tx: Tx, now: int = 0) -> list[Work]:
+        def query(tx: Tx, now: int = 0) -> list[SandboxDelivery]:
             views = search_deliveries(tx, DeliveryFilter(), None, MOST).items
             return [_work(tx, view) for view in reversed(views) if name in (None, view.handler, view.event_type)]
 
@@ -212,7 +212,7 @@ class Sandbox:
         times: int | None = None,
         connection: Any = None,
         **fields: Any,
-    ) -> Work:
+    ) -> SandboxDelivery:
         """Assert that a matching job or webhook was enqueued.
 
         Args:
@@ -236,7 +236,7 @@ class Sandbox:
             name = name.name
         if "key" in fields:
             fields["key"] = key_text(fields["key"])
-        every = self.work(connection=connection)
+        every = self.deliveries(connection=connection)
         found = [
             one
             for one in every
@@ -253,7 +253,7 @@ class Sandbox:
 
     # Webhooks.
 
-    def inbox(self, *event_types: str, tenant: str = "default") -> Inbox:
+    def inbox(self, *event_types: str, tenant: str = "default") -> SandboxReceiver:
         """Start a local webhook receiver and register it as a destination.
 
         Args:
@@ -263,7 +263,7 @@ class Sandbox:
         Returns:
             The receiver, which is closed when the sandbox exits.
         """
-        inbox = Inbox()
+        inbox = SandboxReceiver()
         self._inboxes.append(inbox)
         number = len(self._inboxes)
         secret = Path(self._folder.name) / f"inbox-{number}.secret"
@@ -281,14 +281,14 @@ _MOVED: Final = ("url", "environment", "mechanism", "worker_settings", "_clock",
 """Application attributes that a sandbox replaces and restores."""
 
 
-def _work(tx: Tx, view: DeliveryView) -> Work:
+def _work(tx: Tx, view: DeliveryView) -> SandboxDelivery:
     content_type, body = tx.rows(sql("payload"), (timeline.find(tx, view.id),))[0]
     message = decode(bytes(body), content_type)
     is_json = message.properties.get("content_type") == "application/json"
-    return Work(view, json.loads(message.body) if is_json else message.body)
+    return SandboxDelivery(view, json.loads(message.body) if is_json else message.body)
 
 
-class _Raised(logging.Handler):
+class _ExceptionRecorder(logging.Handler):
     """Remembers the last exception that a worker logged."""
 
     def __init__(self) -> None:

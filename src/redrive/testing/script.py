@@ -11,7 +11,7 @@ Script = Mapping[str, Mapping[str, Any]]
 OK: Final[Answer] = {"status": 200}
 
 
-class Plan:
+class ResponseScript:
     """The test receiver's scripted responses for each URL path. Raises :class:`ValueError` if the script is invalid."""
 
     def __init__(self, script: Script) -> None:

@@ -20,7 +20,7 @@ Receive = Callable[[int, str, Mapping[str, str], bytes, Callable[[Answer], None]
 """Called with the time in Unix microseconds, request target, lower-case headers, body and reply callback."""
 
 
-class Connection(asyncio.Protocol):
+class ReceiverConnection(asyncio.Protocol):
     """Serves HTTP/1.1 requests with Content-Length bodies, one at a time. Rejects and reports anything else."""
 
     def __init__(self, receive: Receive) -> None:

@@ -22,7 +22,7 @@ from redrive.webhooks.model import Destination, load
 from redrive.webhooks.outcomes import OutcomeTable
 from redrive.webhooks.schemas import Schemas
 from redrive.webhooks.secrets import Secret, SecretCache, SecretUnavailable, parse_ref
-from redrive.webhooks.sender.request import Endpoint, Guard, Template
+from redrive.webhooks.sender.request import Guard, HttpEndpoint, RequestTemplate
 from redrive.webhooks.settings import DestinationSettings, filters_of, policy_of
 from redrive.webhooks.signing import Signer
 from redrive.webhooks.url import parse_url
@@ -92,7 +92,7 @@ def _address_check(policy: AddressPolicy) -> Guard:
     return policy.judge
 
 
-class Compiled:
+class CompiledDestination:
     """A destination with its URL parsed and its outcome table built. Secrets are loaded on demand."""
 
     def __init__(
@@ -123,8 +123,10 @@ class Compiled:
         self._target = target
         self._refs = [(parse_ref(secret.ref), secret.until) for secret in settings.secrets]
         self._signer: tuple[list[Secret], Signer] | None = None
-        self._made: tuple[tuple[bytes | None, tuple[tuple[bytes, bytes], ...], bool, bool], Template] | None = None
-        self._ready: tuple[Template, Signer | None] | None = None
+        self._made: tuple[tuple[bytes | None, tuple[tuple[bytes, bytes], ...], bool, bool], RequestTemplate] | None = (
+            None
+        )
+        self._ready: tuple[RequestTemplate, Signer | None] | None = None
         self._ready_until = 0.0
         self.traced = False
         """Whether the request template ends with a trace context header."""
@@ -134,7 +136,7 @@ class Compiled:
         """The host and port that requests go to."""
         return self._target.host, self._target.port
 
-    def ready(self, now_us: int) -> tuple[Template, Signer | None]:
+    def ready(self, now_us: int) -> tuple[RequestTemplate, Signer | None]:
         """Return the request template and the signer, or raise ``SecretUnavailable``.
 
         Secrets are rechecked every :data:`STALE_S` seconds. Both objects are reused until a secret changes.
@@ -147,7 +149,7 @@ class Compiled:
             self._ready_until = now + STALE_S
         return self._ready
 
-    def _template(self, *, signed: bool) -> Template:
+    def _template(self, *, signed: bool) -> RequestTemplate:
         settings = self.settings
         authorization = None
         if settings.proxy_authorization is not None:
@@ -157,7 +159,7 @@ class Compiled:
         made_from = (authorization, headers, signed, self.traced)
         if self._made is None or self._made[0] != made_from:
             target = self._target
-            endpoint = Endpoint(
+            endpoint = HttpEndpoint(
                 target.scheme,
                 target.host,
                 target.port,
@@ -169,7 +171,7 @@ class Compiled:
             # Reuse the endpoint and its connections. Only the proxy authorization can change its identity.
             if self._made is not None and self._made[0][0] == authorization:
                 endpoint = self._made[1].endpoint
-            template = Template(
+            template = RequestTemplate(
                 endpoint,
                 self.path,
                 VARYING + ((SIGNATURE,) if signed else ()) + ((tracing.HEADER,) if self.traced else ()),
@@ -212,7 +214,7 @@ class Compiled:
         return held[1]
 
 
-class Catalog:
+class DestinationCache:
     """A worker's cache of destinations and event schemas."""
 
     def __init__(self, ledger: Ledger, guard: AddressPolicy, clock: Callable[[], float] = time.monotonic) -> None:
@@ -222,7 +224,7 @@ class Catalog:
         self._secrets = SecretCache()
         self._revision: int | None = None
         self._checked = float("-inf")
-        self._destinations: dict[str, Compiled | None] = {}
+        self._destinations: dict[str, CompiledDestination | None] = {}
         self._schemas: Schemas | None = None
         self._failure: LedgerError | None = None
         self._retry_at = 0.0
@@ -231,7 +233,7 @@ class Catalog:
         """Force a check for registry changes on the next lookup."""
         self._checked = float("-inf")
 
-    def destination(self, destination_id: str) -> Compiled | None:
+    def destination(self, destination_id: str) -> CompiledDestination | None:
         """Return the compiled destination, or None if the ID does not exist."""
         self._refresh()
         try:
@@ -239,9 +241,9 @@ class Catalog:
         except KeyError:
             pass
 
-        def query(tx: Tx) -> Compiled | None:
+        def query(tx: Tx) -> CompiledDestination | None:
             row = registry.find(tx, destination_id)
-            return None if row is None else Compiled(load(tx, row), self._guard, self._secrets)
+            return None if row is None else CompiledDestination(load(tx, row), self._guard, self._secrets)
 
         compiled = self._destinations[destination_id] = self._read(query)
         return compiled

@@ -29,7 +29,7 @@ from redrive.webhooks.masking import check_source, incomplete_url, is_masked, ma
 from redrive.webhooks.model import Destination as Destination
 from redrive.webhooks.model import load as load
 from redrive.webhooks.privileged_settings import may_set_all, permit_settings
-from redrive.webhooks.removal import Removal
+from redrive.webhooks.removal import RemovalImpact
 from redrive.webhooks.schemas import Schemas
 from redrive.webhooks.secret_checks import refuse_malformed_secrets
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
@@ -38,7 +38,7 @@ from redrive.webhooks.switching import ENGINE as ENGINE
 from redrive.webhooks.switching import GONE as GONE
 
 if TYPE_CHECKING:
-    from redrive.webhooks.probe import Tried
+    from redrive.webhooks.probe import ProbeResult
 
 
 def _readable_settings(tx: Tx, row: DestinationRow) -> DestinationSettings | None:
@@ -147,7 +147,7 @@ class Destinations:
         return self._ledger.transact_sync(write, "operator")
 
     @operation(Role.OPERATOR, "change destinations", BY_TENANT)
-    def change(
+    def update(
         self,
         name: str,
         settings: DestinationSettings,
@@ -282,7 +282,7 @@ class Destinations:
         BY_TENANT,
         declaration.get("/destinations/{destination}/remove/preview", "preview_destination_removal"),
     )
-    def preview_removal(self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "library") -> Removal:
+    def preview_removal(self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "library") -> RemovalImpact:
         """Count the deliveries that :meth:`remove` would affect, without changing anything.
 
         Args:
@@ -300,7 +300,7 @@ class Destinations:
         BY_TENANT,
         declaration.post("/destinations/{destination}/remove", "remove_destination"),
     )
-    def remove(self, name: str, *, reason: str, tenant: str = DEFAULT_TENANT, actor: str = "library") -> Removal:
+    def remove(self, name: str, *, reason: str, tenant: str = DEFAULT_TENANT, actor: str = "library") -> RemovalImpact:
         """Remove a destination permanently, cancel its pending deliveries, and return the counts.
 
         Its history is kept, and its name can be reused. If the call is interrupted, workers cancel the rest.
@@ -388,9 +388,9 @@ class Destinations:
 
     def disable_gone(self, destination_id: str, probe_us: int = switched.FIRST_PROBE_US) -> None:
         """Disable a destination that returned 410 Gone, and hold its pending deliveries. Called by workers."""
-        self.disable_by_itself(destination_id, GONE, probe_us)
+        self.disable_automatically(destination_id, GONE, probe_us)
 
-    def disable_by_itself(
+    def disable_automatically(
         self,
         destination_id: str,
         why: str,
@@ -409,7 +409,7 @@ class Destinations:
         """
         switching.disable_automatically(self._ledger, destination_id, why, probe_us, still, stop)
 
-    def tried(self, destination_id: str, seq: int, *, delivered: bool) -> int | None:
+    def record_probe(self, destination_id: str, seq: int, *, delivered: bool) -> int | None:
         """Record the result of probing an automatically disabled destination. Called by workers.
 
         Args:
@@ -436,7 +436,7 @@ class Destinations:
     @operation(Role.OPERATOR, "test destinations", BY_TENANT)
     def test(
         self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "library", reason: str | None = None
-    ) -> Tried:
+    ) -> ProbeResult:
         """Send one signed ``redrive.test`` event immediately and return the result.
 
         No delivery is created. The result, including a failure to send, is recorded in the audit log.

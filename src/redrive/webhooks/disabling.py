@@ -47,7 +47,7 @@ class _DisabledRow(NamedTuple):
     probe_at: int
 
 
-class Disabling:
+class AutoDisabler:
     """Periodic worker task that disables and probes destinations. It blocks, and several workers can run it at once."""
 
     def __init__(
@@ -77,7 +77,7 @@ class Disabling:
                 return
             why = f"circuit breaker open for {span(self._after_us or 0)}, since {iso(opened_at)}"
             still = partial(self._overdue, destination_id=destination_id)
-            self._destinations.disable_by_itself(destination_id, why, self._probe_us, still, stop)
+            self._destinations.disable_automatically(destination_id, why, self._probe_us, still, stop)
         rows = self._ledger.peek_sync(lambda tx: tx.rows(sql("destinations_to_tell"), (now, MANY)))
         for row in map(_DisabledRow._make, rows):
             if stop.is_set():
@@ -149,7 +149,7 @@ class Disabling:
 
     def tried(self, destination_id: str, seq: int, *, delivered: bool) -> None:
         """Record a probe's result. On success, enable the destination and release its held deliveries."""
-        released = self._destinations.tried(destination_id, seq, delivered=delivered)
+        released = self._destinations.record_probe(destination_id, seq, delivered=delivered)
         if released is not None:
             _log.warning(
                 "destination %s has recovered and is enabled; deliveries released: %d", destination_id, released

@@ -17,7 +17,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from redrive.errors import ConfigError, ForbiddenAddress
-from redrive.webhooks.url import Target, inet_aton, looks_numeric
+from redrive.webhooks.url import ParsedUrl, inet_aton, looks_numeric
 
 IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 IPNetwork = ipaddress.IPv4Network | ipaddress.IPv6Network
@@ -203,7 +203,7 @@ class AddressPolicy:
             return None if self._opened6.find(number) else _judge_ipv6(number)
         return None if self._opened4.find(number) else _IPV4.find(number)
 
-    def check_target(self, target: Target) -> None:
+    def check_target(self, target: ParsedUrl) -> None:
         """Check a URL without resolving it, and raise :class:`ForbiddenAddress` if it is blocked.
 
         Covers the scheme, the port, IP literals (including forms such as ``0x7f.1`` that C libraries accept) and

@@ -25,10 +25,10 @@ from redrive.domain.policy import OnUnknown
 from redrive.domain.ports import LeaseGuard, Withdrawn
 from redrive.errors import InvalidInput
 from redrive.process.failpoint import hit
-from redrive.webhooks.catalog import Catalog, Compiled
-from redrive.webhooks.observation import Failure, Fault
+from redrive.webhooks.catalog import CompiledDestination, DestinationCache
+from redrive.webhooks.observation import Fault, TransportFailure
 from redrive.webhooks.secrets import SecretUnavailable
-from redrive.webhooks.sender import Prepared, Sender
+from redrive.webhooks.sender import PreparedRequest, Sender
 from redrive.worker.outcomes import ask_confirm
 
 _log = logging.getLogger("redrive.webhooks")
@@ -41,7 +41,7 @@ _PAYLOAD_INVALID: Final = Outcome(OutcomeKind.PERMANENT, Category.PAYLOAD_INVALI
 
 
 @dataclass(frozen=True, slots=True)
-class Sent:
+class UnconfirmedDelivery:
     """The argument of a confirm function: a webhook delivery that may already have taken effect.
 
     Attributes:
@@ -67,7 +67,7 @@ class Sent:
     payload: bytes
 
 
-Confirm = Callable[[Sent], Awaitable[bool | None]]
+Confirm = Callable[[UnconfirmedDelivery], Awaitable[bool | None]]
 """Returns True if the delivery took effect, False to send it again, or None to check again later."""
 
 
@@ -95,7 +95,7 @@ class WebhookHandler:
 
     def __init__(
         self,
-        catalog: Catalog,
+        catalog: DestinationCache,
         sender: Sender,
         confirms: Mapping[str, Confirm],
         on_gone: Callable[[str], Awaitable[None]],
@@ -161,7 +161,7 @@ class WebhookHandler:
         # None means the lease has probably expired. Still try to record the confirm function's result.
         return ruled_out(outcome or OWN_FAULT) if asked else outcome
 
-    def _if_probe(self, lease: Lease, destination: Compiled) -> Compiled | None:
+    def _if_probe(self, lease: Lease, destination: CompiledDestination) -> CompiledDestination | None:
         """Return a destination that is cached as disabled if this delivery may be sent to it anyway, otherwise None.
 
         It may be sent if it was chosen to test whether the destination has recovered, or if the destination has just
@@ -176,7 +176,13 @@ class WebhookHandler:
         return destination
 
     async def _send(
-        self, lease: Lease, destination: Compiled, request: Prepared, guard: LeaseGuard, *, tries: bool
+        self,
+        lease: Lease,
+        destination: CompiledDestination,
+        request: PreparedRequest,
+        guard: LeaseGuard,
+        *,
+        tries: bool,
     ) -> Outcome | None:
         if not guard.holds():
             return None
@@ -187,7 +193,7 @@ class WebhookHandler:
             return None
         hit("send.after")
         outcome = destination.table.classify(observation, self._clock(), destination.settings.excerpt)
-        if isinstance(observation, Failure):
+        if isinstance(observation, TransportFailure):
             if observation.fault is Fault.OURS:
                 _log.error(
                     "destination %s: nothing was sent because of an error on this host: %s",
@@ -214,8 +220,13 @@ class WebhookHandler:
         return outcome
 
     def request(
-        self, lease: Lease, destination: Compiled, body: bytes, guard: LeaseGuard, call: tracing.Call | None = None
-    ) -> Prepared:
+        self,
+        lease: Lease,
+        destination: CompiledDestination,
+        body: bytes,
+        guard: LeaseGuard,
+        call: tracing.RequestSpan | None = None,
+    ) -> PreparedRequest:
         """Build and sign the request for this attempt. Raises :class:`SecretUnavailable`."""
         now_us = self._clock()
         timestamp = now_us // 1_000_000
@@ -238,14 +249,16 @@ class WebhookHandler:
             values.append(b"" if call is None else call.header)
         return template.request(values, body, partial(_before_write, guard), _HEAD_POINT)
 
-    async def _confirm(self, lease: Lease, destination: Compiled, body: bytes, guard: LeaseGuard) -> Outcome | None:
+    async def _confirm(
+        self, lease: Lease, destination: CompiledDestination, body: bytes, guard: LeaseGuard
+    ) -> Outcome | None:
         """Call the confirm function. Return None if no earlier attempt took effect and the request can be sent."""
         confirm = self._confirms.get(destination.settings.confirm or "")
         if confirm is None:
             _log.error("destination %s: its confirm function is not registered in this worker", lease.destination)
             return OWN_FAULT
         guard.start()
-        sent = Sent(
+        sent = UnconfirmedDelivery(
             to_text("dlv", lease.delivery_id),
             lease.event_type or "",
             to_text("evt", lease.event_id or b""),

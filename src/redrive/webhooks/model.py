@@ -66,7 +66,7 @@ class Destination:
             "created_at": iso(self.created_at),
             "receiver_duplicates": self.receiver_duplicates,
             "etag": self.etag,
-            **self.settings.public(),
+            **self.settings.redacted(),
         }
 
 

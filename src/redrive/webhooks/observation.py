@@ -42,11 +42,11 @@ class Fault(enum.StrEnum):
 
 
 NO_SLOT = "pool"
-"""``Failure.detail`` for a timeout while waiting for a connection from the pool."""
+"""``TransportFailure.detail`` for a timeout while waiting for a connection from the pool."""
 
 
 @dataclass(frozen=True, slots=True)
-class Failure:
+class TransportFailure:
     """An HTTP exchange that ended before the response headers were complete.
 
     ``sent`` is False only if writing never started, so the receiver cannot have seen this attempt. ``detail`` is a
@@ -80,4 +80,4 @@ class Response:
         return None
 
 
-Observation = Response | Failure
+Observation = Response | TransportFailure

@@ -46,7 +46,7 @@ from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.redaction import redact
 from redrive.domain.retry_after import parse_retry_after
 from redrive.errors import InvalidInput
-from redrive.webhooks.observation import NO_SLOT, Failure, Fault, Observation, Phase, Response
+from redrive.webhooks.observation import NO_SLOT, Fault, Observation, Phase, Response, TransportFailure
 
 DUPLICATE_HEADER = "webhook-duplicate"
 """Response header that a receiver can set to ``true`` to report a duplicate delivery."""
@@ -163,7 +163,7 @@ class OutcomeTable:
                 or unknown outcome.
             excerpt_cap: Characters of an unsuccessful response's body to keep, after redaction.
         """
-        if isinstance(observation, Failure):
+        if isinstance(observation, TransportFailure):
             return self._failure(observation)
         status = observation.status
         row = self._rows[status] if 0 <= status < 600 else Outcome(*_NO_MEANING, status=status)
@@ -203,7 +203,7 @@ class OutcomeTable:
             return True
         return any(low <= status <= high for low, high in self.acknowledge)
 
-    def _failure(self, failure: Failure) -> Outcome:
+    def _failure(self, failure: TransportFailure) -> Outcome:
         fault = failure.fault
         if failure.sent:
             category = Category.CONNECTION_LOST

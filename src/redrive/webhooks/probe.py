@@ -19,10 +19,10 @@ from redrive.errors import ForbiddenAddress, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.records import iso
 from redrive.ledger.tables.audit import append_audit
-from redrive.webhooks.catalog import Catalog, Compiled
+from redrive.webhooks.catalog import CompiledDestination, DestinationCache
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.handler import WebhookHandler
-from redrive.webhooks.observation import Failure, Observation
+from redrive.webhooks.observation import Observation, TransportFailure
 from redrive.webhooks.sender import Sender
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ TESTED: Final = "destination.tested"
 
 
 @dataclass(frozen=True, slots=True)
-class Tried:
+class ProbeResult:
     """The result of a test request.
 
     Attributes:
@@ -54,7 +54,7 @@ class Tried:
 
     def as_dict(self) -> dict[str, Any]:
         """Return the result as a JSON-serializable dict."""
-        failure = self.observation if isinstance(self.observation, Failure) else None
+        failure = self.observation if isinstance(self.observation, TransportFailure) else None
         return {
             "delivered": self.delivered,
             "outcome": self.outcome.kind.value,
@@ -88,7 +88,7 @@ def test(
     actor: str,
     reason: str | None,
     lease: Lease | None = None,  # noqa: PT028 - not a pytest test
-) -> Tried:
+) -> ProbeResult:
     """Send the test event and record the result in the audit log. Raises the same errors as :func:`send`."""
 
     def record(**facts: Any) -> None:
@@ -105,9 +105,9 @@ def test(
     return tried
 
 
-def send(ledger: Ledger, guard: AddressPolicy, destination: Destination, lease: Lease | None = None) -> Tried:
+def send(ledger: Ledger, guard: AddressPolicy, destination: Destination, lease: Lease | None = None) -> ProbeResult:
     """Send a new test event, or the one in ``lease``. Blocks. Raises ``ForbiddenAddress`` and ``SecretUnavailable``."""
-    catalog = Catalog(ledger, guard)
+    catalog = DestinationCache(ledger, guard)
     compiled = catalog.destination(destination.destination_id)
     assert compiled is not None
     if compiled.forbidden:
@@ -116,7 +116,7 @@ def send(ledger: Ledger, guard: AddressPolicy, destination: Destination, lease: 
     return asyncio.run(_exchange(catalog, lease or new_lease(destination), compiled))
 
 
-async def _exchange(catalog: Catalog, lease: Lease, compiled: Compiled) -> Tried:
+async def _exchange(catalog: DestinationCache, lease: Lease, compiled: CompiledDestination) -> ProbeResult:
     async def gone(destination_id: str) -> None:
         """Ignore 410 Gone: a test never disables a destination."""
 
@@ -129,7 +129,7 @@ async def _exchange(catalog: Catalog, lease: Lease, compiled: Compiled) -> Tried
         duration_us = int((time.monotonic() - begun) * 1e6)
     finally:
         await sender.close()
-    return Tried(observation, compiled.table.classify(observation, time.time_ns() // 1000, 0), duration_us)
+    return ProbeResult(observation, compiled.table.classify(observation, time.time_ns() // 1000, 0), duration_us)
 
 
 def new_lease(destination: Destination) -> Lease:

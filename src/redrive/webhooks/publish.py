@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Any, Final
 
 from redrive.domain import identity
-from redrive.domain.delivery import Hold, NewDelivery, NewEvent
+from redrive.domain.delivery import EventToInsert, HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT, payload_hash
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
@@ -48,7 +48,7 @@ class Event:
     occurred_at: datetime | None = None
 
 
-def prepare(event: Event, max_payload_bytes: int) -> NewEvent:
+def prepare(event: Event, max_payload_bytes: int) -> EventToInsert:
     """Validate and encode an event without accessing the ledger."""
     names = (event.event_type, event.tenant, event.scope)
     if all(type(name) is str or name is None for name in names):
@@ -72,7 +72,7 @@ def prepare(event: Event, max_payload_bytes: int) -> NewEvent:
         event_id = identity.event_id(event.tenant, key)
     except InvalidInput as exc:
         raise InvalidInput(f"event_id: {exc.message}", param="event_id", hint=exc.hint) from None
-    return NewEvent(
+    return EventToInsert(
         event_id,
         identity.key_text(key),
         event.event_type,
@@ -129,7 +129,7 @@ def is_json_type(text: object) -> bool:
     return media == _JSON[0] or media.endswith(_JSON[1])
 
 
-def fan_out_of(tx: Tx, event: NewEvent, fan_out: FanOut) -> list[NewDelivery]:
+def fan_out_of(tx: Tx, event: EventToInsert, fan_out: FanOut) -> list[NewDelivery]:
     """Build one delivery for each destination that subscribes to the event."""
     return [
         NewDelivery(
@@ -143,7 +143,7 @@ def fan_out_of(tx: Tx, event: NewEvent, fan_out: FanOut) -> list[NewDelivery]:
             event.content_type,
             event.scope if event.scope is not None else subscriber.scope,
             event.envelope_version,
-            hold=Hold.NONE if subscriber.enabled else Hold.DESTINATION_DISABLED,
+            hold=HoldReason.NONE if subscriber.enabled else HoldReason.DESTINATION_DISABLED,
             key_text=event.event_key,
         )
         for subscriber in fan_out.subscribers(tx, event.tenant, event.event_type)
@@ -154,7 +154,7 @@ def fan_out_of(tx: Tx, event: NewEvent, fan_out: FanOut) -> list[NewDelivery]:
 def fanning_out(fan_out: FanOut) -> FanOutOf:
     """Return the callback that the ledger calls in its transaction to build each event's deliveries."""
 
-    def deliveries_of(tx: Tx, events: Sequence[NewEvent]) -> list[list[NewDelivery]]:
+    def deliveries_of(tx: Tx, events: Sequence[EventToInsert]) -> list[list[NewDelivery]]:
         fan_out.refresh(tx)
         return [fan_out_of(tx, event, fan_out) for event in events]
 

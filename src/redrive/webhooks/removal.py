@@ -26,7 +26,7 @@ _BATCH: Final = 1000
 
 
 @dataclass(frozen=True, slots=True)
-class Removal(Record):
+class RemovalImpact(Record):
     """The deliveries that are affected by removing a destination."""
 
     destination_id: str
@@ -38,10 +38,10 @@ class Removal(Record):
     """Open dead letters. They stay open until discarded, but cannot be replayed."""
 
 
-def preview(tx: Tx, destination_id: str) -> Removal:
+def preview(tx: Tx, destination_id: str) -> RemovalImpact:
     """Count a destination's unfinished deliveries and open dead letters."""
     steady(tx)
-    return Removal(destination_id, *tx.rows(sql("removal_counts"), (destination_id,))[0])
+    return RemovalImpact(destination_id, *tx.rows(sql("removal_counts"), (destination_id,))[0])
 
 
 def mark(tx: Tx, now: int, row: DestinationRow, actor: str, reason: str) -> None:

@@ -35,7 +35,7 @@ def _multiple_of(validator: Any, divisor: Any, value: Any, schema: Any) -> Itera
 _Validator = extend(Draft202012Validator, {"multipleOf": _multiple_of})  # type: ignore[no-untyped-call]
 
 
-class Schema:
+class CompiledSchema:
     """A compiled JSON Schema. See :meth:`Schemas.check` for the format of its errors."""
 
     __slots__ = ("_known", "_validator")

@@ -9,21 +9,21 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from redrive.domain.delivery import NewEvent
+from redrive.domain.delivery import EventToInsert
 from redrive.domain.payload import MAX_LOCATION as MAX_LOCATION
 from redrive.domain.payload import MAX_SCHEMA_BYTES as MAX_SCHEMA_BYTES
 from redrive.domain.values import check_event_type
 from redrive.errors import PayloadInvalid
 
 if TYPE_CHECKING:
-    from redrive.webhooks.schema import Schema
+    from redrive.webhooks.schema import CompiledSchema
 
 
 class Schemas:
     """The compiled schemas, by event type. An event type without one is not checked."""
 
     def __init__(self) -> None:
-        self._compiled: dict[str, Schema] = {}
+        self._compiled: dict[str, CompiledSchema] = {}
 
     def register(self, event_type: str, schema: Mapping[str, Any] | bool | str | bytes) -> None:
         """Compile a schema, given as a value or JSON text, for an event type. Replaces any previous schema.
@@ -31,10 +31,10 @@ class Schemas:
         Raises :class:`InvalidInput` if it is not a Draft 2020-12 schema, has an external or unresolvable reference or
         an invalid pattern, or recurses infinitely.
         """
-        from redrive.webhooks.schema import Schema
+        from redrive.webhooks.schema import CompiledSchema
 
         name = check_event_type(event_type)
-        self._compiled[name] = Schema(schema)
+        self._compiled[name] = CompiledSchema(schema)
 
     def __contains__(self, event_type: object) -> bool:
         return event_type in self._compiled
@@ -49,7 +49,7 @@ class Schemas:
         compiled = self._compiled.get(event_type)
         return None if compiled is None else compiled.check(body)
 
-    def refuse_invalid(self, events: Iterable[NewEvent]) -> None:
+    def refuse_invalid(self, events: Iterable[EventToInsert]) -> None:
         """Raise :class:`PayloadInvalid` for the first event whose payload does not match its schema."""
         for event in events:
             where = self.check(event.event_type, event.payload)

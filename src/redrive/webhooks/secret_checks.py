@@ -7,7 +7,7 @@ from typing import Final
 
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.checks import Finding, warning
+from redrive.ledger.checks import CheckResult, warning
 from redrive.ledger.statements import ledger_now
 from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tables.destinations import DestinationRow
@@ -66,7 +66,7 @@ def _read(text: str) -> Secret | None:
     return Secret(value) if value or ref.kind == "file" else None
 
 
-def check_expiry(ledger: Ledger) -> list[Finding]:
+def check_expiry(ledger: Ledger) -> list[CheckResult]:
     """Return a warning if there are destinations whose signing secrets have all expired."""
     estimate = ledger.estimate()
 

@@ -23,7 +23,7 @@ from redrive.webhooks.outcomes import DUPLICATE_HEADER, OutcomeTable
 from redrive.webhooks.secrets import parse_ref
 from redrive.webhooks.sender.request import Proxy, Timeouts, Tls
 from redrive.webhooks.signing import MAX_SECRETS
-from redrive.webhooks.url import Target, parse_url
+from redrive.webhooks.url import ParsedUrl, parse_url
 
 MAX_EXCERPT_CHARS: Final = 1000
 MAX_FILTERS: Final = 64
@@ -155,7 +155,7 @@ class DestinationSettings:
             self.certificate,
         )
 
-    def target(self, guard: AddressPolicy) -> Target:
+    def target(self, guard: AddressPolicy) -> ParsedUrl:
         """Parse the URL and check it against the SSRF policy. Raises ``ForbiddenAddress`` if it is blocked."""
         target = parse_url(self.url)
         replace(guard, allow_http=guard.allow_http and self.allow_http).check_target(target)
@@ -205,7 +205,7 @@ class DestinationSettings:
         state = (self.to_json(), self.url, self.scope, self.event_types)
         return hashlib.sha256(repr(state).encode()).hexdigest()[:24]
 
-    def public(self) -> Mapping[str, Any]:
+    def redacted(self) -> Mapping[str, Any]:
         """Return the settings for display or logging. Secrets appear only as references."""
         data: dict[str, Any] = json.loads(self.to_json())
         return {"event_types": list(self.event_types) or ["*"], "scope": self.scope, **data}

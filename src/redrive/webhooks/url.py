@@ -33,7 +33,7 @@ _OTHER_DOTS = re.compile("[\u3002\uff0e\uff61]")
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
+class ParsedUrl:
     """A parsed destination URL.
 
     Attributes:
@@ -57,7 +57,7 @@ class Target:
         return f"{self.scheme}://{host}:{self.port}"
 
 
-def parse_url(text: str) -> Target:
+def parse_url(text: str) -> ParsedUrl:
     """Parse an http or https URL, or raise :class:`InvalidInput` (param ``url``) without quoting it.
 
     Rejects user information, fragments, backslashes, control characters, whitespace, a percent sign or zone in the
@@ -98,7 +98,7 @@ def parse_url(text: str) -> Target:
     shown = f"[{host}]" if ":" in host else host
     if port != DEFAULT_PORTS[scheme]:
         shown = f"{shown}:{port}"
-    return Target(
+    return ParsedUrl(
         scheme="https" if scheme == "https" else "http",
         host=host,
         port=port,

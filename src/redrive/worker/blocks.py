@@ -21,7 +21,7 @@ def by_destination(lease: Lease) -> str:
     return lease.destination
 
 
-class Blocks:
+class BlockedDestinations:
     """This worker's blocked destinations and their expiry times. ``account`` groups those that share a rate limit."""
 
     def __init__(self, account: Account | None = None) -> None:

@@ -6,7 +6,7 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
-from redrive.domain.ports import Claimed, WorkLedger
+from redrive.domain.ports import ClaimResult, WorkLedger
 
 _SOON_US: Final = 1_000_000
 """A burst run waits for blocked work that becomes available within this many microseconds."""
@@ -52,7 +52,7 @@ class Burst:
         left = 0.0 if closing else self._busy_at + self._linger_s - time.monotonic()
         return min(most_s, max(_REAP_S if self._awaits_reaper else SOON_S, left))
 
-    async def ends(self, shut: Claimed | None, *, solo: bool) -> bool:
+    async def ends(self, shut: ClaimResult | None, *, solo: bool) -> bool:
         """Return whether an idle worker should exit.
 
         ``shut`` is the result of the last claim if all due work was blocked, and None otherwise.

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from operator import attrgetter
 from typing import Final
 
-from redrive.domain.delivery import Closed, Closing, LeaseKey, lease_key
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus, LeaseKey, lease_key
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import SUCCESS, OutcomeKind
 from redrive.domain.ports import WorkLedger
@@ -30,7 +30,7 @@ _attempts = logging.getLogger("redrive.worker.attempts")
 """INFO log of retries and unsuccessful attempts once they are recorded, and a summary at shutdown."""
 
 
-class Kept:
+class PendingOutcome:
     """The lease of an outcome that is not durable yet. Implements ``heartbeat.Held``."""
 
     __slots__ = ("key", "lost", "valid_until")
@@ -41,7 +41,7 @@ class Kept:
         self.lost = False
 
 
-class Closer:
+class OutcomeWriter:
     """A task that writes attempt outcomes to the ledger in order.
 
     While the ledger is busy, full or read-only, outcomes are retried with backoff and :attr:`healthy` is False, which
@@ -63,8 +63,8 @@ class Closer:
         self._on_rescheduled = on_rescheduled
         self._random = random
         self._on_recorded = on_recorded
-        self._pending: list[Closing] = []
-        self._postponed: list[Closing] = []
+        self._pending: list[AttemptCompletion] = []
+        self._postponed: list[AttemptCompletion] = []
         """Outcomes postponed because another transaction has locked their deliveries."""
         self._wait_s = _RETRY_FIRST_S
         self._passed = 0
@@ -86,7 +86,7 @@ class Closer:
         """The number of outcomes not yet recorded."""
         return len(self._pending) + len(self._postponed)
 
-    def add(self, closing: Closing) -> None:
+    def add(self, closing: AttemptCompletion) -> None:
         """Queue an outcome."""
         if not self._pending:
             self._wake.set()
@@ -102,9 +102,9 @@ class Closer:
         """Wait until all queued outcomes are recorded."""
         await self._settled.wait()
 
-    def kept(self) -> list[Kept]:
+    def kept(self) -> list[PendingOutcome]:
         """Return the leases of unrecorded outcomes, which must be extended so they are not reaped. Thread-safe."""
-        return [Kept(lease_key(closing)) for closing in [*self._pending, *self._postponed]]
+        return [PendingOutcome(lease_key(closing)) for closing in [*self._pending, *self._postponed]]
 
     async def caught_up(self) -> None:
         """Wait until the outcomes queued so far are recorded or postponed, even through a ledger outage."""
@@ -165,7 +165,7 @@ class Closer:
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self._hurried.wait(), seconds)
 
-    def _set_aside(self, later: list[Closing]) -> None:
+    def _set_aside(self, later: list[AttemptCompletion]) -> None:
         if not later:
             self._wait_s = _RETRY_FIRST_S
             return
@@ -182,7 +182,7 @@ class Closer:
         self._pending += again
         self._wake.set()
 
-    def _tell(self, batch: list[Closing]) -> None:
+    def _tell(self, batch: list[AttemptCompletion]) -> None:
         self._ended.update(map(_KIND, batch))
         told = [c for c in batch if c.attempt > 1 or c.outcome.kind not in SUCCESS]
         for c in told[:_MOST_LINES]:
@@ -192,7 +192,7 @@ class Closer:
         if len(told) > _MOST_LINES:
             _attempts.info("and %d more retries or unsuccessful attempts", len(told) - _MOST_LINES)
 
-    async def _close(self, batch: list[Closing]) -> list[Closing]:
+    async def _close(self, batch: list[AttemptCompletion]) -> list[AttemptCompletion]:
         """Record a batch and return the outcomes to retry later."""
         hit("execute.after")
         try:
@@ -212,12 +212,12 @@ class Closer:
                     _log.error("an outcome cannot be stored; its lease will expire and be reaped", exc_info=own)
             return later
 
-    async def _record(self, batch: list[Closing]) -> list[Closing]:
+    async def _record(self, batch: list[AttemptCompletion]) -> list[AttemptCompletion]:
         results = await self._ledger.close_attempts(self.worker, batch)
-        if results.count(Closed.APPLIED) == len(batch):
+        if results.count(CompletionStatus.APPLIED) == len(batch):
             return []
         for closing, closed in zip(batch, results, strict=True):
-            if closed in (Closed.UNKNOWN_LEASE, Closed.MISSING):
+            if closed in (CompletionStatus.UNKNOWN_LEASE, CompletionStatus.MISSING):
                 _log.warning(
                     "%s: attempt %d ended %s, but the outcome is not recorded because the ledger has no such lease; "
                     "the database may have failed over or been restored",
@@ -225,10 +225,10 @@ class Closer:
                     closing.attempt,
                     closing.outcome.kind,
                 )
-        return [closing for closing, closed in zip(batch, results, strict=True) if closed is Closed.LATER]
+        return [closing for closing, closed in zip(batch, results, strict=True) if closed is CompletionStatus.LATER]
 
 
-def _delivery_name(closing: Closing) -> str:
+def _delivery_name(closing: AttemptCompletion) -> str:
     return to_text("dlv", closing.delivery_id) if closing.delivery_id else f"delivery {closing.seq}"
 
 

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
 from typing import Any, Final, Protocol
 
-from redrive.domain.delivery import Closed, Lease
+from redrive.domain.delivery import CompletionStatus, Lease
 from redrive.domain.identity import attempt_id, to_text
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.ports import LeaseGuard
@@ -16,8 +16,8 @@ from redrive.domain.results import EncodedResult, JobProgress, check_progress
 from redrive.errors import Conflict, LedgerError
 from redrive.process.running_job import running_job
 
-CloseIn = Callable[[Any, Lease, Outcome], Closed]
-CloseInAsync = Callable[[Any, Lease, Outcome], Awaitable[Closed]]
+CloseIn = Callable[[Any, Lease, Outcome], CompletionStatus]
+CloseInAsync = Callable[[Any, Lease, Outcome], Awaitable[CompletionStatus]]
 
 
 HANDLER: Final[ContextVar[str]] = ContextVar("redrive_handler", default="")
@@ -182,7 +182,7 @@ class Context:
             yield
         self._check_at = time.monotonic() + CANCEL_CHECK_S
 
-    def close_in(self, connection: Any, *, no_op: bool = False, result: object = None) -> None:
+    def complete_in(self, connection: Any, *, no_op: bool = False, result: object = None) -> None:
         """Record the job's success in your own transaction, so that it commits atomically with your changes.
 
         Args:
@@ -198,8 +198,8 @@ class Context:
         outcome = self._with_result(self._success(no_op), result)
         self._closed(self._close_in(connection, self._lease, outcome), outcome)
 
-    async def close_in_async(self, connection: Any, *, no_op: bool = False, result: object = None) -> None:
-        """Record the job's success in your own async transaction. See :meth:`close_in`.
+    async def complete_in_async(self, connection: Any, *, no_op: bool = False, result: object = None) -> None:
+        """Record the job's success in your own async transaction. See :meth:`complete_in`.
 
         Args:
             connection: A SQLAlchemy ``AsyncConnection`` or ``AsyncSession`` with an open transaction. On PostgreSQL,
@@ -226,8 +226,8 @@ class Context:
             return Outcome(OutcomeKind.NO_OP, Category.NOTHING_TO_DO, flags=Flag.CLOSED_IN_HANDLER)
         return Outcome(OutcomeKind.DELIVERED, Category.OK, flags=Flag.CLOSED_IN_HANDLER)
 
-    def _closed(self, closed: Closed, outcome: Outcome) -> None:
-        if closed is not Closed.APPLIED:
+    def _closed(self, closed: CompletionStatus, outcome: Outcome) -> None:
+        if closed is not CompletionStatus.APPLIED:
             raise LeaseLost(
                 f"delivery {self.delivery_id} is no longer leased to this attempt",
                 hint="roll back the transaction",

@@ -41,7 +41,7 @@ class _Health:
     longest_us: int = 0
 
 
-class Counts:
+class AttemptCounters:
     """Attempt counters. Use them only in the event loop's thread."""
 
     def __init__(self) -> None:

@@ -9,16 +9,25 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
-from redrive.domain.delivery import Closing, Lease
+from redrive.domain.delivery import AttemptCompletion, Lease
 from redrive.domain.handlers import CLEANUP, cleanup_slots, runs_user_code
-from redrive.domain.ports import Claimed, Grant, Handler, Mechanism, Reaped, Unregistered, Wants, WorkLedger
+from redrive.domain.ports import (
+    ClaimResult,
+    Handler,
+    HandlerDefaults,
+    LaneDemand,
+    Mechanism,
+    ReapResult,
+    Unregistered,
+    WorkLedger,
+)
 from redrive.errors import LedgerVersion, RedriveError
 from redrive.process.threads import to_daemon_thread
 from redrive.worker.blocks import Account
 from redrive.worker.burst import SOON_S, Burst
-from redrive.worker.closer import Closer
-from redrive.worker.exclusive import SoloTurns
-from redrive.worker.failures import Failures
+from redrive.worker.closer import OutcomeWriter
+from redrive.worker.exclusive import ExclusiveAttempts
+from redrive.worker.failures import FailureStreak
 from redrive.worker.heartbeat import Heartbeat, lease_clock
 from redrive.worker.lanes import Lanes
 from redrive.worker.loop_watchdog import UNBOUNDED_S, LoopWatchdog
@@ -40,10 +49,10 @@ MOMENT_S: Final = 0.5
 _log = logging.getLogger("redrive.worker")
 
 
-class _Asked(NamedTuple):
+class _PendingClaim(NamedTuple):
     """A claim in flight."""
 
-    claim: asyncio.Task[Claimed]
+    claim: asyncio.Task[ClaimResult]
     wanted: int
     """The maximum number of leases requested."""
     spare: bool
@@ -59,7 +68,7 @@ class Worker:
         grants: The retry policy and envelope version for each handler's new jobs.
         sync_check: Raises :class:`~redrive.errors.LedgerVersion` in the heartbeat thread if the schema is incompatible.
         solo: Run only deliveries that need isolation, recording each outcome before starting the next.
-        on_solo: Called when a due delivery needs isolation. See :class:`SoloTurns`.
+        on_solo: Called when a due delivery needs isolation. See :class:`ExclusiveAttempts`.
         account: Groups the leases that one 429 response applies to. Defaults to grouping by destination.
         held_s: Seconds that a handler may block the event loop. Two lease durations later, leases are no longer
             extended.
@@ -77,7 +86,7 @@ class Worker:
         settings: WorkerSettings,
         random: Callable[[], float],
         sync_extend: SyncExtend,
-        grants: Sequence[Grant] = (),
+        grants: Sequence[HandlerDefaults] = (),
         sync_check: Callable[[], None] | None = None,
         solo: bool = False,
         on_solo: Callable[[], bool | None] | None = None,
@@ -94,12 +103,12 @@ class Worker:
         self._sync_extend = sync_extend
         self._sync_check = sync_check
         self._is_solo_child = solo
-        self._solo_turns = SoloTurns(on_solo, settings.lease_s)
+        self._solo_turns = ExclusiveAttempts(on_solo, settings.lease_s)
         self._held_s = held_s
         self._dormant = dormant
         self._more = more
         """A final check for more work before an idle worker exits."""
-        self._shut: Claimed | None = None
+        self._shut: ClaimResult | None = None
         """The last claim, if all due work was blocked."""
         self._routes = tuple(
             (handler.name, version) for handler in handlers.values() for version in sorted(handler.envelope_versions)
@@ -128,12 +137,12 @@ class Worker:
             random,
             prepare,
         )
-        self._closer: Closer
+        self._closer: OutcomeWriter
         self._heartbeat: Heartbeat
         """Both are created after registration, before the first claim."""
         self._failed: BaseException | None = None
         self._claiming: asyncio.Task[None] | None = None
-        self._asked: _Asked | None = None
+        self._asked: _PendingClaim | None = None
         self._limits_cleanup = CLEANUP in handlers and len(handlers) > 1
         self._lanes = Lanes(settings.retry_share)
         self.burst = Burst(ledger, self._routes, None)
@@ -163,7 +172,9 @@ class Worker:
         if not await self._registration.start():
             return
         # A backlog of outcomes pauses claiming, so recording them has the same effect as freeing a slot.
-        self._closer = Closer(self._ledger, self.number, self._mechanism.hint, self._random, self._slots.freed.set)
+        self._closer = OutcomeWriter(
+            self._ledger, self.number, self._mechanism.hint, self._random, self._slots.freed.set
+        )
         loop = asyncio.get_running_loop()
         self.burst = Burst(self._ledger, self._routes, linger_s)
 
@@ -226,7 +237,7 @@ class Worker:
 
     async def _claim(self, until_idle: bool) -> None:
         """Claim deliveries, start them and wait for more, until stopped or out of work."""
-        failures = Failures("claiming", self._random)
+        failures = FailureStreak("claiming", self._random)
         while not self._stopping.is_set():
             asked = self._asked or await self._ask()
             if asked is None:
@@ -258,7 +269,7 @@ class Worker:
             else:
                 failures.worked()
 
-    async def _ask(self) -> _Asked | None:
+    async def _ask(self) -> _PendingClaim | None:
         """Request deliveries for the worker's free slots, or for its spare slots if slow destinations fill the rest.
 
         If the worker cannot claim yet, wait briefly and return None.
@@ -302,13 +313,13 @@ class Worker:
         without: Sequence[tuple[str, str]] = (),
         *,
         spare: bool = False,
-    ) -> _Asked:
+    ) -> _PendingClaim:
         if self._limits_cleanup and (room := self._cleanup_room()):
             wanted = min(wanted, room)  # the claim could return nothing but partitions
-        self._asked = _Asked(asyncio.create_task(self._receive(wanted, routes, without)), wanted, spare)
+        self._asked = _PendingClaim(asyncio.create_task(self._receive(wanted, routes, without)), wanted, spare)
         return self._asked
 
-    def _learn(self, claimed: Claimed) -> None:
+    def _learn(self, claimed: ClaimResult) -> None:
         self.tally.claimed(claimed)
         self._closer.hint_always = claimed.full
         is_shut = self._solo_turns.heard(claimed) and not claimed.leases
@@ -321,11 +332,11 @@ class Worker:
             self.burst.busy()
             self._slots.start_all(leases)
 
-    async def _is_over(self, claimed: Claimed, until_idle: bool) -> bool:
+    async def _is_over(self, claimed: ClaimResult, until_idle: bool) -> bool:
         """Return whether the worker should exit after an empty claim."""
         return (until_idle and await self._is_idle(claimed)) or await self._is_spent(claimed)
 
-    def _close(self, closing: Closing) -> None:
+    def _close(self, closing: AttemptCompletion) -> None:
         self._closer.add(closing)
 
     def _ended(self, lease: Lease) -> None:
@@ -378,9 +389,9 @@ class Worker:
 
     async def _receive(
         self, wanted: int, routes: Sequence[tuple[str, int]], without: Sequence[tuple[str, str]]
-    ) -> Claimed:
+    ) -> ClaimResult:
         solo = self._is_solo_child or self._solo_turns.is_next
-        wants = Wants(1) if solo else self._lanes.wants(wanted)
+        wants = LaneDemand(1) if solo else self._lanes.wants(wanted)
         # Hand leases to the heartbeat as soon as they are granted, because the event loop may be blocked.
         granted = partial(self._slots.grant, lease_clock() + self._settings.lease_s)
         worker = self._closer.worker = self.number
@@ -390,7 +401,7 @@ class Worker:
             )
         except Unregistered:
             await self._registration.renew(worker)
-            return Claimed([], [], more=True)
+            return ClaimResult([], [], more=True)
         except Exception:
             self._slots.forget()
             raise
@@ -402,7 +413,7 @@ class Worker:
         """
         return not self._slots.all_stuck_since(lease_clock() - self._settings.drain_s) or self._closer.backlog > 0
 
-    async def _is_idle(self, claimed: Claimed) -> bool:
+    async def _is_idle(self, claimed: ClaimResult) -> bool:
         if self._is_busy():
             return False
         stuck = self._slots.stuck.counts()
@@ -412,7 +423,7 @@ class Worker:
         routes = [route for route in self._routes if route[0] not in stuck]
         return not await self._ledger.outstanding(routes) and not await self._finds_more()
 
-    async def _is_spent(self, claimed: Claimed) -> bool:
+    async def _is_spent(self, claimed: ClaimResult) -> bool:
         if self._is_busy():
             self.burst.busy()
             return False
@@ -437,7 +448,7 @@ class Worker:
     async def reap(self) -> None:
         """Process expired leases and deliveries. This is a maintenance task."""
 
-        def reaped(done: Reaped) -> None:
+        def reaped(done: ReapResult) -> None:
             self.tally.counts.lost(done.lost)
             if done.expired_leases:
                 self.burst.busy()  # reaped deliveries may be due again soon, so restart the linger time

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from redrive.domain.ports import Claimed
+from redrive.domain.ports import ClaimResult
 
 PAUSE_S: Final = 10.0
 """Minimum seconds of normal work after an unsuccessful wait."""
@@ -15,7 +15,7 @@ FIRST: Final = 5
 MOST: Final = 80
 
 
-class Quiet:
+class IdleBarrier:
     """A bounded wait for all running attempts to finish, so that one long attempt cannot stall the worker.
 
     Backoff limits unsuccessful waits to at most a sixth of the worker's time. ``clock`` returns monotonic seconds.
@@ -60,7 +60,7 @@ class Quiet:
         self._times = min(2 * self._times, MOST)
 
 
-class SoloTurns:
+class ExclusiveAttempts:
     """The state of a worker's exclusive attempts, used when isolated processes are unavailable.
 
     ``on_solo()`` is called when a due delivery needs isolation. It returns True if child processes handle it, None if
@@ -71,7 +71,7 @@ class SoloTurns:
     def __init__(self, on_solo: Callable[[], bool | None] | None, within_s: float) -> None:
         self._on_solo = on_solo
         self._within_s = within_s
-        self._quiet = Quiet()
+        self._quiet = IdleBarrier()
         self.is_next = False
         """Whether the next claim is for an exclusive attempt."""
         self._is_running = False
@@ -82,7 +82,7 @@ class SoloTurns:
         """Whether an exclusive attempt is running or waiting for the slots to empty."""
         return self.is_next or self._is_running
 
-    def heard(self, claimed: Claimed) -> bool:
+    def heard(self, claimed: ClaimResult) -> bool:
         """Decide from a claim result whether the next delivery must run alone. Return whether due work was blocked."""
         is_gated = claimed.closed and not self.is_next
         self._is_running = self.is_next and self._quiet.found(bool(claimed.leases))

@@ -18,7 +18,7 @@ def backoff(failures: int, u: float) -> float:
     return float(min(_FIRST_S * 2 ** min(failures, 10), _LAST_S) * (0.5 + u))
 
 
-class Failures:
+class FailureStreak:
     """A counter of one operation's consecutive failures.
 
     ``what`` names the operation in logs, as in "reaping failed". ``random`` returns a float in [0, 1).

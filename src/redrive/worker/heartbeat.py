@@ -16,9 +16,9 @@ from operator import itemgetter
 from typing import Final, Protocol
 
 from redrive.domain.delivery import LeaseKey
-from redrive.domain.ports import Extended
+from redrive.domain.ports import RenewalResult
 from redrive.errors import LedgerUnavailable, LedgerVersion
-from redrive.worker.failures import Failures
+from redrive.worker.failures import FailureStreak
 
 _log = logging.getLogger("redrive.worker")
 _START_AND_FENCE: Final = itemgetter(2, 1)
@@ -39,7 +39,7 @@ MOST_S: Final = 30.0
 """Maximum seconds between heartbeats, which keeps a worker with long leases well within ``ports.LIVE_US``."""
 
 
-class Held(Protocol):
+class HeldLease(Protocol):
     """A lease that this worker holds."""
 
     key: LeaseKey
@@ -61,8 +61,8 @@ class Heartbeat:
 
     def __init__(
         self,
-        extend: Callable[[list[LeaseKey]], Extended],
-        held: Callable[[], Sequence[Held]],
+        extend: Callable[[list[LeaseKey]], RenewalResult],
+        held: Callable[[], Sequence[HeldLease]],
         lease_s: float,
         check: Callable[[], None] | None = None,
         refused: Callable[[LedgerVersion], None] | None = None,
@@ -80,7 +80,7 @@ class Heartbeat:
         self._lives = lives
         self._dormant = dormant
         self._interval_s = min(lease_s / 3, MOST_S)
-        self._failures = Failures("heartbeat", random, logging.WARNING)
+        self._failures = FailureStreak("heartbeat", random, logging.WARNING)
         self._retry_s = 0.0
         """Seconds from the last failure to the next beat."""
         self._grace_s = 1.25 * self._interval_s

@@ -32,7 +32,7 @@ from redrive.domain.outcome import (
     without_retry,
 )
 from redrive.domain.policy import OnUnknown, Policy
-from redrive.domain.ports import Grant, LeaseGuard
+from redrive.domain.ports import HandlerDefaults, LeaseGuard
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.errors import ConfigError, RedriveError
 from redrive.process.running_job import RUNNING_JOB
@@ -154,9 +154,9 @@ class JobHandler:
         return tuple(self._outcomes)
 
     @property
-    def grant(self) -> Grant:
+    def grant(self) -> HandlerDefaults:
         """The settings that a worker stores in the ledger when it starts."""
-        return Grant(self.name, self.write_version, self.policy, self.idempotent)
+        return HandlerDefaults(self.name, self.write_version, self.policy, self.idempotent)
 
     async def execute(self, lease: Lease, guard: LeaseGuard, call: Call | None = None) -> Outcome | None:
         """Run one attempt. ``call`` replaces calling the function in this process."""
@@ -310,10 +310,10 @@ class JobHandler:
         if closed is None:
             return DELIVERED if value is None else context._with_result(DELIVERED, value)
         if self.store_result and value is not None and closed.result is None:
-            self._tell(logging.WARNING, context, "returned a value too late to store; use close_in(result=...)")
+            self._tell(logging.WARNING, context, "returned a value too late to store; use complete_in(result=...)")
         if await self._was_closed(context._lease):
             return closed
-        self._tell(logging.ERROR, context, "called close_in, and its transaction was never committed")
+        self._tell(logging.ERROR, context, "called complete_in, and its transaction was never committed")
         return RAISED
 
     async def _raised(self, context: Context, exc: BaseException, *, timed_out: bool = False) -> Outcome | None:

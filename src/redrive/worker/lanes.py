@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 
 
 class Lanes:
@@ -19,14 +19,14 @@ class Lanes:
         self._redrive = 0.0
         """Each lane's accumulated credit, in leases."""
 
-    def wants(self, count: int) -> Wants:
+    def wants(self, count: int) -> LaneDemand:
         """Choose whether the next claim of ``count`` deliveries prefers first attempts, retries or replays."""
         self._retry += count * self._share / 2
         self._redrive += count * self._share / 2
         if max(self._retry, self._redrive) < count / 2 or not self._share:
-            return Wants(count)
+            return LaneDemand(count)
         if self._retry >= self._redrive:
             self._retry -= count
-            return Wants(0, count, 0)
+            return LaneDemand(0, count, 0)
         self._redrive -= count
-        return Wants(0, 0, count)
+        return LaneDemand(0, 0, count)

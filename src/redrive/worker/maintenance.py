@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Final, TypeVar
 
 from redrive.process.threads import to_daemon_thread
-from redrive.worker.failures import Failures
+from redrive.worker.failures import FailureStreak
 
 T = TypeVar("T")
 START_S: Final = 60.0
@@ -18,7 +18,7 @@ START_S: Final = 60.0
 
 
 @dataclass(frozen=True, slots=True)
-class Job:
+class MaintenanceTask:
     """A periodic maintenance task."""
 
     name: str
@@ -62,7 +62,7 @@ class Maintenance:
 
     def __init__(
         self,
-        jobs: Sequence[Job],
+        jobs: Sequence[MaintenanceTask],
         random: Callable[[], float],
         take_turn: Callable[[str, float], bool] = lambda name, seconds: True,
     ) -> None:
@@ -76,8 +76,8 @@ class Maintenance:
             for job in self._jobs:
                 tasks.create_task(self._repeat(job))
 
-    async def _repeat(self, job: Job) -> None:
-        failures = Failures(job.name, self._random)
+    async def _repeat(self, job: MaintenanceTask) -> None:
+        failures = FailureStreak(job.name, self._random)
         pause = min(job.every_s, START_S) * (0.5 + self._random())
         while True:
             await _wait(pause, job.urgent)
@@ -91,7 +91,7 @@ class Maintenance:
             else:
                 failures.worked()
 
-    async def _has_turn(self, job: Job) -> bool:
+    async def _has_turn(self, job: MaintenanceTask) -> bool:
         """Return whether this worker should run the task now."""
         seconds = job.turn_s
         return seconds is None or await in_thread(lambda stop: self._take_turn(job.name, seconds))()

@@ -6,8 +6,8 @@ import logging
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from redrive.domain.ports import Reaped, WorkLedger
-from redrive.worker.closer import Closer
+from redrive.domain.ports import ReapResult, WorkLedger
+from redrive.worker.closer import OutcomeWriter
 
 REAP_BATCH: Final = 200
 _log = logging.getLogger("redrive.worker")
@@ -16,11 +16,11 @@ _log = logging.getLogger("redrive.worker")
 async def reap(
     ledger: WorkLedger,
     routes: Sequence[tuple[str, int]],
-    closer: Closer,
+    closer: OutcomeWriter,
     lost_by: Callable[[int], int],
     random: Callable[[], float],
     *,
-    reaped: Callable[[Reaped], None],
+    reaped: Callable[[ReapResult], None],
 ) -> None:
     """Process all expired leases and deliveries, calling ``reaped`` after each batch.
 

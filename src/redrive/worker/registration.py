@@ -9,12 +9,12 @@ from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 from redrive.domain.delivery import LeaseKey
-from redrive.domain.ports import Extended, Unregistered
+from redrive.domain.ports import RenewalResult, Unregistered
 from redrive.errors import LedgerBusy, LedgerError, LedgerUnavailable
 from redrive.worker.failures import backoff
 
 T = TypeVar("T")
-SyncExtend = Callable[[int, list[LeaseKey], int], Extended]
+SyncExtend = Callable[[int, list[LeaseKey], int], RenewalResult]
 _log = logging.getLogger("redrive.worker")
 
 
@@ -87,7 +87,7 @@ class Registration:
         if self.number is lost:
             raise LedgerError("the worker is not registered")
 
-    def extend(self, sync_extend: SyncExtend, lease_us: int, leases: list[LeaseKey]) -> Extended:
+    def extend(self, sync_extend: SyncExtend, lease_us: int, leases: list[LeaseKey]) -> RenewalResult:
         """Send a heartbeat from another thread. If the registration is lost, so are all leases."""
         number = self.number
         try:
@@ -95,7 +95,7 @@ class Registration:
         except Unregistered:
             with contextlib.suppress(RuntimeError):  # the loop has closed
                 self._loop.call_soon_threadsafe(self._start_renewal, number)
-            return Extended({seq for seq, _, _ in leases})
+            return RenewalResult({seq for seq, _, _ in leases})
 
     def _start_renewal(self, lost: int) -> None:
         # Compare objects, because the ledger may have issued the same number again.

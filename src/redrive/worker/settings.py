@@ -13,12 +13,12 @@ from redrive.domain.values import check_label, seconds
 from redrive.errors import ConfigError
 
 
-class _Unasked(int):
+class _DefaultValue(int):
     """A default value, distinguishable from the same number set explicitly."""
 
 
-SLOTS: Final = _Unasked(100)
-SLOTS_OF_THREADS: Final = _Unasked(16)
+SLOTS: Final = _DefaultValue(100)
+SLOTS_OF_THREADS: Final = _DefaultValue(16)
 """Default slots with sync handlers. Each thread may open a connection, and PostgreSQL allows 100 by default."""
 
 
@@ -131,7 +131,7 @@ class WorkerSettings:
 
     def for_threads(self) -> WorkerSettings:
         """Return these settings with the default slot count for sync handlers, unless slots or threads are set."""
-        few = isinstance(self.slots, _Unasked) and self.threads is None
+        few = isinstance(self.slots, _DefaultValue) and self.threads is None
         return replace(self, slots=SLOTS_OF_THREADS) if few else self
 
     @property

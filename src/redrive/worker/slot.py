@@ -12,7 +12,7 @@ from redrive.domain.ports import LeaseGuard, Withdrawn
 from redrive.worker.heartbeat import lease_clock
 
 
-class Running(LeaseGuard):
+class RunningAttempt(LeaseGuard):
     """A lease that occupies a slot, and the progress of its attempt. Several attempts may share a ``lock``."""
 
     __slots__ = (

@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Final
 
 from redrive import logs, tracing
-from redrive.domain.delivery import Closing, Lease, LeaseKey, lease_key
+from redrive.domain.delivery import AttemptCompletion, Lease, LeaseKey, lease_key
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import (
     INTERRUPTED,
@@ -27,11 +27,11 @@ from redrive.domain.ports import Handler, WorkLedger
 from redrive.errors import RedriveError
 from redrive.process.failpoint import hit
 from redrive.process.threads import to_daemon_thread
-from redrive.worker.blocks import Account, Blocks
+from redrive.worker.blocks import Account, BlockedDestinations
 from redrive.worker.outcomes import RAISED, error_name
-from redrive.worker.slot import Running
+from redrive.worker.slot import RunningAttempt
 from redrive.worker.stuck import StuckAttempts
-from redrive.worker.tally import Tally
+from redrive.worker.tally import WorkerStatistics
 
 _CLOSED: Final = Flag.CLOSED_IN_HANDLER.value
 _log = logging.getLogger("redrive.worker")
@@ -51,7 +51,7 @@ class Slots:
         ledger: WorkLedger,
         handlers: Mapping[str, Handler],
         *,
-        close: Callable[[Closing], None],
+        close: Callable[[AttemptCompletion], None],
         emptied: Callable[[], None],
         renew: Callable[[], None],
         random: Callable[[], float],
@@ -69,14 +69,14 @@ class Slots:
         self._renew = renew
         self._renewal: asyncio.Task[None] | None = None
         self._random = random
-        self._blocks = Blocks(account)
-        self._granted: dict[LeaseKey, Running] = {}
+        self._blocks = BlockedDestinations(account)
+        self._granted: dict[LeaseKey, RunningAttempt] = {}
         """Leases that have been granted but not yet started by the event loop."""
-        self.running: dict[LeaseKey, Running] = {}
+        self.running: dict[LeaseKey, RunningAttempt] = {}
         self.stuck = StuckAttempts(handlers, count)
         self.freed = asyncio.Event()
         self._empty = asyncio.Event()
-        self.tally = Tally()
+        self.tally = WorkerStatistics()
 
     @property
     def free(self) -> int:
@@ -119,7 +119,7 @@ class Slots:
         """Return whether all running attempts, if any, were found stuck past their timeout by the time ``since``."""
         return sum(found <= since for found in self.stuck.entries.values()) == len(self.running)
 
-    def held(self) -> list[Running]:
+    def held(self) -> list[RunningAttempt]:
         """Return the leases to extend. Thread-safe."""
         return [*self._granted.copy().values(), *self.running.copy().values()]  # read in the order entries move
 
@@ -127,7 +127,7 @@ class Slots:
         """Track newly claimed leases, valid until ``valid_until`` on ``heartbeat.lease_clock``. Thread-safe."""
         lock = threading.Lock()
         for lease in leases:
-            entry = Running(lease, valid_until, lock)
+            entry = RunningAttempt(lease, valid_until, lock)
             self._granted[entry.key] = entry
 
     def forget(self) -> None:
@@ -141,7 +141,7 @@ class Slots:
     def start_all(self, leases: Sequence[Lease]) -> None:
         """Start the granted leases that are not already running."""
         loop = asyncio.get_running_loop()
-        started: list[Running] = []
+        started: list[RunningAttempt] = []
         try:
             for lease in leases:
                 key = lease_key(lease)
@@ -183,7 +183,7 @@ class Slots:
         if tasks := [entry.task for entry in entries if entry.task is not None]:
             await asyncio.wait(tasks, timeout=within_s)
 
-    def _release_cancelled(self, entries: Sequence[Running]) -> None:
+    def _release_cancelled(self, entries: Sequence[RunningAttempt]) -> None:
         """Free the slots of tasks that were cancelled before their first step, and so ran none of their own cleanup."""
         for entry in entries:
             if entry.task is not None and entry.task.cancelled():
@@ -191,7 +191,7 @@ class Slots:
                     self._finish(entry, INTERRUPTED, 0)
                 self._release(entry)
 
-    def _release(self, entry: Running) -> None:
+    def _release(self, entry: RunningAttempt) -> None:
         entry.task = None
         self.running.pop(entry.key, None)
         self.stuck.entries.pop(entry, None)
@@ -201,7 +201,7 @@ class Slots:
             self._empty.set()
             self._emptied()
 
-    async def _execute(self, entry: Running) -> None:
+    async def _execute(self, entry: RunningAttempt) -> None:
         lease = entry.lease
         logs.begin(lease)
         begun = time.monotonic()
@@ -225,7 +225,7 @@ class Slots:
             # Remove the entry only after queueing its outcome, so that the heartbeat always finds the lease.
             self._release(entry)
 
-    async def _outcome(self, entry: Running) -> Outcome | None:
+    async def _outcome(self, entry: RunningAttempt) -> Outcome | None:
         lease = entry.lease
         if lease.ambiguous:
             entry.on_unknown = (await self._ledger.policy(lease.policy_version)).on_unknown
@@ -239,7 +239,7 @@ class Slots:
             return INTERRUPTED  # ownership is unconfirmed, but nothing has started
         return outcome
 
-    async def _is_ours(self, entry: Running) -> bool:
+    async def _is_ours(self, entry: RunningAttempt) -> bool:
         """Renew an unstarted lease that appears expired, and return whether it is still held.
 
         The worker times a lease from when it sent the claim, which may have waited a long time for a lock.
@@ -258,7 +258,7 @@ class Slots:
     def _renewed(self, renewal: asyncio.Task[None]) -> None:
         self._renewal = None
 
-    def _finish(self, entry: Running, outcome: Outcome, duration_us: int) -> None:
+    def _finish(self, entry: RunningAttempt, outcome: Outcome, duration_us: int) -> None:
         lease = entry.lease
         self.tally.ended(lease, outcome, duration_us)
         if outcome.flags._value_ & _CLOSED:  # the raw value avoids slow Flag operations
@@ -268,9 +268,9 @@ class Slots:
             if self._blocks.learn(lease, outcome):
                 self._throttle(entry)
             u = self._random()
-        self._close(Closing.of(lease, outcome, u, duration_us))
+        self._close(AttemptCompletion.of(lease, outcome, u, duration_us))
 
-    def _throttle(self, told: Running) -> None:
+    def _throttle(self, told: RunningAttempt) -> None:
         """Requeue unstarted deliveries to a destination that is rate limiting us, without counting an attempt."""
         for other in list(self.running.values()):
             if other is not told and self._blocks.together(told.lease, other.lease) and other.withdraw():
@@ -278,7 +278,7 @@ class Slots:
                 self._finish(other, THROTTLED, 0)
 
 
-def _after_error(entry: Running, exc: BaseException) -> Outcome:
+def _after_error(entry: RunningAttempt, exc: BaseException) -> Outcome:
     """Return the outcome of an attempt whose task raised instead of returning one."""
     handler = entry.lease.handler
     if not entry.withdraw():

@@ -11,7 +11,7 @@ from redrive.domain.policy import OnUnknown
 from redrive.domain.ports import Handler
 from redrive.domain.worker_report import WorkerReport
 from redrive.worker.jobs import JobHandler
-from redrive.worker.slot import Running
+from redrive.worker.slot import RunningAttempt
 
 _log = logging.getLogger("redrive.worker")
 
@@ -29,12 +29,12 @@ class StuckAttempts:
             if isinstance(handler, JobHandler) and handler.timeout_s is not None
         }
         self._limit = limit
-        self._first_seen: dict[Running, float] = {}
+        self._first_seen: dict[RunningAttempt, float] = {}
         self._reported = False
-        self.entries: dict[Running, float] = {}
+        self.entries: dict[RunningAttempt, float] = {}
         """The stuck attempts, and when each was found."""
 
-    def scan(self, running: Iterable[Running], now: float) -> None:
+    def scan(self, running: Iterable[RunningAttempt], now: float) -> None:
         """Find and log newly stuck attempts. A periodic scan saves every attempt the cost of a timer."""
         timed = (entry for entry in running if entry.started and entry.lease.handler in self._timeouts)
         self._first_seen = {entry: self._first_seen.get(entry, now) for entry in timed}

@@ -7,9 +7,9 @@ from typing import Final
 
 from redrive.domain.delivery import Lease
 from redrive.domain.outcome import UNCHARGED, Outcome
-from redrive.domain.ports import Claimed
+from redrive.domain.ports import ClaimResult
 from redrive.domain.worker_report import DestinationTally, TenantTally, WorkerReport
-from redrive.worker.counts import Counts
+from redrive.worker.counts import AttemptCounters
 
 INTERVAL_S: Final = 1.0
 ASKS: Final = 5
@@ -22,7 +22,7 @@ TENANTS: Final = 1000
 """Maximum number of tenants named in a report. The rest are aggregated under an empty name."""
 
 
-class Tally:
+class WorkerStatistics:
     """Claim and attempt statistics. Use them only in the event loop's thread."""
 
     def __init__(self) -> None:
@@ -31,14 +31,14 @@ class Tally:
         """For each recently failing destination: the reports remaining and the count of rejected credentials."""
         self.urgent = asyncio.Event()
         """Set when a circuit breaker probe finishes, to trigger an immediate report."""
-        self.counts = Counts()
+        self.counts = AttemptCounters()
         self._clear()
 
     def _clear(self) -> None:
         self._tenants: dict[str, list[int]] = {}
         self._claims = self._empty = self._lock_wait_us = 0
 
-    def claimed(self, claimed: Claimed) -> None:
+    def claimed(self, claimed: ClaimResult) -> None:
         """Count a claim, with each tenant's leases and queue wait time."""
         self._claims += 1
         self._empty += not claimed.leases

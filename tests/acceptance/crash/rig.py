@@ -30,7 +30,7 @@ from redrive.domain.identity import to_text
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.postgres.connect import PostgresUrl
-from redrive.testing.checker import Report, check
+from redrive.testing.checker import CheckerReport, check
 from redrive.testing.evidence import read_lines
 from redrive.testing.receiver import Receiver
 from redrive.testing.rules import WORDS
@@ -236,11 +236,11 @@ class Rig:
             conn.close()
         return True
 
-    def check(self, *, drained: bool = True) -> Report:
+    def check(self, *, drained: bool = True) -> CheckerReport:
         """The offline checker over the three logs."""
         return check(self.folder / "producer.jsonl", self.ledger, self.requests(), self.effects(), drained=drained)
 
-    def assert_sound(self) -> Report:
+    def assert_sound(self) -> CheckerReport:
         """The contract holds, by the checker and by ``redrive verify``; returns the checker's report."""
         report = self.check()
         assert report.ok, f"{report}\n{self.complaints()}"

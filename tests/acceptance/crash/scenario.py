@@ -207,7 +207,7 @@ def application(folder: Path, scenario: Scenario) -> Redrive:
         try:
             row = (ctx.delivery_id, f"{ctx.generation}.{ctx.attempt}", ctx.fence, time.time_ns() // 1000)
             conn.execute(f"INSERT INTO effect VALUES ({', '.join([mark] * len(row))})", row)
-            ctx.close_in(conn)
+            ctx.complete_in(conn)
             conn.commit()
             if scenario.die_after_commit:
                 os.kill(os.getpid(), signal.SIGKILL)

@@ -1,4 +1,4 @@
-"""``ctx.close_in``: effect and outcome are in one transaction, so a kill takes both or neither."""
+"""``ctx.complete_in``: effect and outcome are in one transaction, so a kill takes both or neither."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ from tests.services.pgbouncer import PgBouncer
 from tests.services.postgres import PostgresServer
 from tests.services.proxy import Proxy
 
-from redrive.testing.checker import Report
+from redrive.testing.checker import CheckerReport
 
 LOAD = {"events": {"ok": 6, "flaky": 2}, "jobs": {"plain": 2, "sync": 2}}
 """One turn of the stream."""
@@ -81,7 +81,7 @@ def settle(rig: Rig, workers: list[Process]) -> None:
     assert [worker.wait() for worker in workers] == [0] * len(workers), rig.complaints()
 
 
-def sound(rig: Rig, least: int) -> Report:
+def sound(rig: Rig, least: int) -> CheckerReport:
     """Nothing is lost, charged twice or without an explanation, and it was enough to mean something."""
     report = rig.assert_sound()
     assert report.counts["deliveries"] == report.counts["acknowledged"] >= least

@@ -26,12 +26,12 @@ from tests.services.proxy import Fault, Proxy
 
 from redrive.api import Api
 from redrive.client import Client
-from redrive.console.server import Server
+from redrive.console.server import AsgiServer
 from redrive.domain.actor import Role
-from redrive.domain.delivery import Closed, Closing, Lease
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.errors import LedgerUnavailable, MaybeDone
 from redrive.ledger.base import Ledger
 from redrive.ledger.postgres.connect import PostgresUrl, lost, translate
@@ -71,11 +71,11 @@ class Cut:
         return self.run(self.ledger.register_worker(name, ROUTES))
 
     def reserve(self, worker: int, lease_us: int = LEASE_US) -> list[Lease]:
-        return self.run(self.ledger.claim(worker, ROUTES, Wants(10), lease_us)).leases
+        return self.run(self.ledger.claim(worker, ROUTES, LaneDemand(10), lease_us)).leases
 
-    def close(self, worker: int, leases: list[Lease], outcome: Outcome) -> list[Closed]:
+    def close(self, worker: int, leases: list[Lease], outcome: Outcome) -> list[CompletionStatus]:
         closings = [
-            Closing(x.seq, x.fence, x.generation, x.attempt, x.started_at, x.deferrals, outcome, 0.5, 1000)
+            AttemptCompletion(x.seq, x.fence, x.generation, x.attempt, x.started_at, x.deferrals, outcome, 0.5, 1000)
             for x in leases
         ]
         return self.run(self.ledger.close_attempts(worker, closings))
@@ -190,11 +190,11 @@ def test_closing(cut: Cut, when: When, outcome: Outcome, statement: str) -> None
     fault = cut.at(when, statement)
     closed = cut.close(worker, leases, outcome)
     assert fault.done
-    assert closed == [Closed.ALREADY if when == "after" else Closed.APPLIED] * JOBS
+    assert closed == [CompletionStatus.ALREADY if when == "after" else CompletionStatus.APPLIED] * JOBS
     rows = cut.rig.rows("SELECT seq, number, outcome FROM attempt ORDER BY seq")
     assert rows == [{"seq": lease.seq, "number": 1, "outcome": str(outcome.kind)} for lease in leases]
     assert cut.count("transition") == 0
-    assert cut.close(worker, leases, outcome) == [Closed.ALREADY] * JOBS
+    assert cut.close(worker, leases, outcome) == [CompletionStatus.ALREADY] * JOBS
 
 
 @pytest.mark.promise("postgres-ambiguous-commit")
@@ -302,9 +302,9 @@ def test_a_client_is_told_to_look_before_it_begins_a_second_sweep(
     monkeypatch.setattr("redrive.ledger.postgres.transact.PATIENCE_S", 0.0)
     notes = Swept.at(f"sqlite:///{tmp_path}/notes.db", tmp_path)
     notes.make()
-    cut.app.cleaning.add({"notes": {**POLICY, "holds": False, "database": notes.url}})
+    cut.app.cleanup_policies.add({"notes": {**POLICY, "holds": False, "database": notes.url}})
     cut.app.sweeps.install()
-    server = Server(Api(cut.app), "127.0.0.1", 0, only=True)
+    server = AsgiServer(Api(cut.app), "127.0.0.1", 0, only=True)
     token = cut.app.tokens.create("ada", Role.ADMIN)[0]
     with closing(server), Client(server.address, token, patience_s=0) as far:
         for at, told in ((None, MaybeDone), (datetime(2026, 8, 21, 2, tzinfo=UTC), LedgerUnavailable)):

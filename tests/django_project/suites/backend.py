@@ -107,7 +107,7 @@ class Run(TransactionTestCase):
         payload = {"task": flaky.module_path, "args": [1]}
         retried = app.enqueue("django.default", payload, key=UNIQUE, policy=Policy(max_attempts=2))
         self.drain()
-        assert [(dead.delivery, dead.cause, dead.attempts, dead.ambiguous) for dead in self.box.dead()] == [
+        assert [(dead.delivery, dead.cause, dead.attempts, dead.ambiguous) for dead in self.box.dead_letters()] == [
             (failed.id, "attempts_exhausted", 1, True)
         ]
         assert flaky.get_result(retried.delivery_id).return_value[0] == 2
@@ -129,7 +129,7 @@ class Run(TransactionTestCase):
         jobs = [app.enqueue("django.default", payload, key=UNIQUE).delivery_id for payload in payloads]
         app.enqueue("django.default", valid, key=UNIQUE)
         self.drain()
-        assert {one.delivery: one.category for one in self.box.dead()} == dict.fromkeys(jobs, "payload_invalid")
+        assert {one.delivery: one.category for one in self.box.dead_letters()} == dict.fromkeys(jobs, "payload_invalid")
         for job in jobs:
             self.assertRaises(TaskResultDoesNotExist, default_task_backend.get_result, job)
         assert calls == ["valid"]

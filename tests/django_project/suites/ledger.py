@@ -55,9 +55,9 @@ class Committed(TransactionTestCase):
                 with transaction.atomic():
                     write("undone")
                     transaction.set_rollback(True)
-                assert (len(box.work()), len(box.work(connection=connection))) == (0, 3)
+                assert (len(box.deliveries()), len(box.deliveries(connection=connection))) == (0, 3)
             write("autocommit")
-            assert len(box.work()) == 6
+            assert len(box.deliveries()) == 6
             box.drain()
         assert {group.name for group in Group.objects.all()} == {"kept", "kept async", "autocommit", "autocommit async"}
 

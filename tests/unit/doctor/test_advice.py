@@ -6,27 +6,27 @@ import pytest
 from tests.unit.doctor.test_rules import HOOK, job
 from tests.unit.test_named_commands import unknown
 
-from redrive.doctor.advice import Target, advised, chosen_again
+from redrive.doctor.advice import AdviceTarget, advised, chosen_again
 from redrive.doctor.diagnosis import examine
-from redrive.doctor.entry import Entry
+from redrive.doctor.entry import LogEntry
 from redrive.doctor.rules import ADVICE, Rule
 
 ABOUT = {"event": "order-1", "destination": HOOK, "max_attempts": 3}
 LATE = {"retry_at": 2_000_000_000_000_000, "expires_at": 1_766_491_260_000_000}
-WEBHOOK = Target("--destination accounting --tenant acme", "accounting --tenant acme")
-JOB = Target("--handler pay")
+WEBHOOK = AdviceTarget("--destination accounting --tenant acme", "accounting --tenant acme")
+JOB = AdviceTarget("--handler pay")
 
 
-def loop() -> list[Entry]:
+def loop() -> list[LogEntry]:
     return [entry for number in range(6) for entry in job(f"order-1-{number}", 600 * number, "fff", **ABOUT)]
 
 
-def replays() -> list[Entry]:
+def replays() -> list[LogEntry]:
     first = job("dlv_a", 0, "fff", **ABOUT)
     return [*first, *(one for at in (600, 1200) for one in job("dlv_a", at, "fff", replay_of="dlv_a", **ABOUT))]
 
 
-def several(ends: str) -> list[Entry]:
+def several(ends: str) -> list[LogEntry]:
     found = [job(f"j{n}", 10 * n, ends, event=f"e{n}", destination=HOOK, max_attempts=3) for n in range(6)]
     saved = job("saved", 0, "fd", event="e", destination="elsewhere", max_attempts=3)
     return [entry for one in [*found, saved] for entry in one]
@@ -64,7 +64,7 @@ def several(ends: str) -> list[Entry]:
         ),
     ],
 )
-def test_each_finding_names_what_to_run(entries: list[Entry], rule: Rule, webhook: str, own: str) -> None:
+def test_each_finding_names_what_to_run(entries: list[LogEntry], rule: Rule, webhook: str, own: str) -> None:
     for target, wanted in ((WEBHOOK, webhook), (JOB, own)):
         told = [
             finding.advice

@@ -19,8 +19,8 @@ from tests.unit.doctor.test_rules import START, job, rules
 
 from redrive.doctor import large_json
 from redrive.doctor.diagnosis import examine
-from redrive.doctor.entry import Step
-from redrive.doctor.queues import Reader
+from redrive.doctor.entry import LogStep
+from redrive.doctor.queues import LogReader
 from redrive.errors import InvalidInput
 
 SAMPLES = Path(__file__).parent / "samples"
@@ -33,13 +33,13 @@ LOOPS = {"shop.charge": ["no_limit"], "shop.sync": ["replay_of_replay"]}
     [("worker.log", LOOPS), ("events.txt", LOOPS), ("dumpdata.json", {"shop.sync": ["several_ids"]})],
 )
 def test_only_the_loops_of_a_real_celery_run_are_reported(sample: str, expected: dict[str, list[str]]) -> None:
-    entries = Reader().entries((SAMPLES / sample).read_bytes())
+    entries = LogReader().entries((SAMPLES / sample).read_bytes())
     suspects = examine(entries).suspects
     assert {one.delivery.destination: [finding.rule for finding in one.findings] for one in suspects} == expected
     ends = Counter((entry.destination, entry.step, entry.error) for entry in entries)
-    assert ends["shop.report", Step.FAILED, "OSError"] == 5
-    assert ends["shop.sync", Step.FAILED, "TimeoutError"] == 8
-    assert ends["shop.mail", Step.DELIVERED, ""] == 3
+    assert ends["shop.report", LogStep.FAILED, "OSError"] == 5
+    assert ends["shop.sync", LogStep.FAILED, "TimeoutError"] == 8
+    assert ends["shop.mail", LogStep.DELIVERED, ""] == 3
 
 
 @pytest.mark.parametrize("sample", ["worker.log", "events.txt"])
@@ -47,7 +47,7 @@ def test_only_the_loops_of_a_real_celery_run_are_reported(sample: str, expected:
 def test_prefixes_of_log_collectors_are_ignored(sample: str, prefix: str) -> None:
     text = (SAMPLES / sample).read_text()
     collected = "".join(f"{prefix}{line}\r\n" for line in text.splitlines())
-    assert Reader().entries(collected.encode("utf-16")) == Reader().entries(text.encode())
+    assert LogReader().entries(collected.encode("utf-16")) == LogReader().entries(text.encode())
 
 
 @pytest.mark.parametrize("prefetched", [1, 2, 4])
@@ -56,7 +56,7 @@ def test_a_failing_backlog_in_a_worker_log_is_not_a_loop(prefetched: int) -> Non
     for n in range(30):
         start = f"[2026-12-01 08:00:{n:02},000: INFO/MainProcess] Task shop.mail"
         lines += [f"{start}[t{n}] raised unexpected: OSError()", f"{start}[t{n + prefetched}] received"]
-    assert rules(examine(Reader().entries("\n".join(lines).encode()))) == []
+    assert rules(examine(LogReader().entries("\n".join(lines).encode()))) == []
 
 
 @pytest.mark.promise("doctor-finds-loops")
@@ -64,7 +64,7 @@ def test_a_failing_backlog_in_a_worker_log_is_not_a_loop(prefetched: int) -> Non
 def test_an_sqs_message_that_is_received_endlessly(receives: int, expected: list[list[str]]) -> None:
     attributes = {"SentTimestamp": f"{START}000", "ApproximateReceiveCount": str(receives)}
     response = json.dumps({"Messages": [{"MessageId": "m", "Body": "42", "Attributes": attributes}]})
-    assert rules(examine(Reader().entries(response.encode()))) == expected
+    assert rules(examine(LogReader().entries(response.encode()))) == expected
 
 
 def test_many_attempts_within_a_stated_limit_are_not_reported() -> None:
@@ -95,7 +95,7 @@ def test_a_large_document_is_decoded_entry_by_entry(shape: str, monkeypatch: pyt
         "strings": [json.dumps(one) for one in jobs],
     }
     data = json.dumps(shapes[shape]).encode()
-    expected, reader = Reader().entries(data), Reader()
+    expected, reader = LogReader().entries(data), LogReader()
     monkeypatch.setattr(large_json, "WINDOWS", (32, 4096))
     tracemalloc.start()
     try:
@@ -115,9 +115,9 @@ def test_a_large_document_is_decoded_entry_by_entry(shape: str, monkeypatch: pyt
 def test_an_unreadable_large_document_is_refused(text: str, problem: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(large_json, "WINDOWS", (100,))
     with pytest.raises(InvalidInput, match=f"line 2: .*{problem}"):
-        Reader().entries(f"\n{text}".encode())
+        LogReader().entries(f"\n{text}".encode())
 
 
 def test_celery_states_are_read_in_any_case() -> None:
     data = (SAMPLES / "dumpdata.json").read_bytes()
-    assert Reader().entries(data.replace(b"FAILURE", b"Failure")) == Reader().entries(data)
+    assert LogReader().entries(data.replace(b"FAILURE", b"Failure")) == LogReader().entries(data)

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from redrive.doctor.entry import MAX_ENTRIES, Entry, Step
-from redrive.doctor.queues import Queue, Reader
+from redrive.doctor.entry import MAX_ENTRIES, LogEntry, LogStep
+from redrive.doctor.queues import LogFormat, LogReader
 from redrive.errors import InvalidInput
 
 AT = 1_766_491_200  # 2025-12-23 12:00:00Z
@@ -24,8 +24,8 @@ def us(seconds: float) -> int:
     return round(seconds * 1_000_000)
 
 
-def read(text: str | bytes, **options: Any) -> list[Entry]:
-    return Reader(**options).entries(text if isinstance(text, bytes) else text.encode())
+def read(text: str | bytes, **options: Any) -> list[LogEntry]:
+    return LogReader(**options).entries(text if isinstance(text, bytes) else text.encode())
 
 
 def lines(*rows: dict[str, Any]) -> str:
@@ -34,9 +34,9 @@ def lines(*rows: dict[str, Any]) -> str:
 
 ABOUT = {"event": "Bestellung-Ä7", "destination": "https://erp.example/hooks"}
 EXPECTED = [
-    Entry(us(AT), "job-1", Step.ENQUEUED, **ABOUT),
-    Entry(us(AT + 1.5), "job-1", Step.FAILED, 1, error="Timeout, after 30 s", **ABOUT),
-    Entry(us(AT + 60), "job-1", Step.DELIVERED, 2, **ABOUT),
+    LogEntry(us(AT), "job-1", LogStep.ENQUEUED, **ABOUT),
+    LogEntry(us(AT + 1.5), "job-1", LogStep.FAILED, 1, error="Timeout, after 30 s", **ABOUT),
+    LogEntry(us(AT + 60), "job-1", LogStep.DELIVERED, 2, **ABOUT),
 ]
 CELLS = [line.split(",", 6) for line in CSV.replace('"', "").splitlines()]
 SWAPPED = "\n".join(",".join(f'"{cell}"' for cell in reversed(row)) for row in CELLS)
@@ -127,7 +127,7 @@ def failures(separator: str, errors: dict[int, str]) -> str:
     ],
 )
 def test_a_quote_takes_no_rows_away(separator: str, errors: dict[int, str], read_as: dict[int, str]) -> None:
-    reader = Reader()
+    reader = LogReader()
     found = reader.entries(failures(separator, errors).encode())
     assert [entry.job for entry in found] == [f"job-{number}" for number in range(100)]
     assert {number: found[number].error for number in errors} == read_as
@@ -137,7 +137,7 @@ def test_a_quote_takes_no_rows_away(separator: str, errors: dict[int, str], read
 @pytest.mark.promise("doctor-reads-what-people-save")
 @pytest.mark.parametrize("left", [3, 10, 13, 17, 24])
 def test_a_table_that_is_cut_off_says_so(left: int) -> None:
-    log, reader = failures(",", {}), Reader()
+    log, reader = failures(",", {}), LogReader()
     begin = log.rindex(str(AT + 60 * 99))
     assert len(reader.entries(log[: begin + left].encode())) == 99
     (note,) = reader.notes
@@ -149,7 +149,7 @@ def test_a_table_that_is_cut_off_says_so(left: int) -> None:
 @pytest.mark.parametrize("indent", [None, 1])
 def test_a_list_that_is_cut_off_says_so(indent: int | None) -> None:
     log = json.dumps([{"id": f"job-{number}", "time": AT} for number in range(9)], indent=indent)
-    whole, cut = Reader(), Reader()
+    whole, cut = LogReader(), LogReader()
     assert len(whole.entries(log.encode())) == 9
     assert len(cut.entries(log[: log.index("job-5") - 9].rpartition("}")[0].encode() + b"},")) == 5
     assert whole.notes == []
@@ -160,14 +160,14 @@ def test_a_list_that_is_cut_off_says_so(indent: int | None) -> None:
 @pytest.mark.promise("doctor-reads-what-people-save")
 @pytest.mark.parametrize("entry", ['{"id": 7, "time": 1766491200}', '[\n  {"id": 7, "time": 1766491200},\n  ...\n]'])
 def test_one_entry_that_was_copied_from_a_page(entry: str) -> None:
-    reader = Reader()
+    reader = LogReader()
     assert [found.job for found in reader.entries(f"```json\n{entry}\n```\n".encode())] == ["7"]
     assert not any("```" in note or "cut off" in note for note in reader.notes)
 
 
 @pytest.mark.promise("doctor-reads-what-people-save")
 def test_what_is_no_entry_is_told() -> None:
-    reader = Reader()
+    reader = LogReader()
     units = CSV.replace("\n", "\n,,-,-,,,\n", 1)
     assert len(reader.entries((units + "Total,,,3,,,\n(3 rows)\n").encode())) == 3
     (note,) = reader.notes
@@ -191,7 +191,7 @@ def test_more_entries_than_can_be_examined_are_refused_before_any_is_looked_at()
     ],
 )
 def test_times_in_any_unit(time: Any) -> None:
-    assert read(lines({"id": 7, "time": time})) == [Entry(us(AT), "7", Step.STARTED)]
+    assert read(lines({"id": 7, "time": time})) == [LogEntry(us(AT), "7", LogStep.STARTED)]
 
 
 @pytest.mark.promise("doctor-reads-what-people-save")
@@ -208,7 +208,7 @@ def test_what_programs_write_for_never_or_no_time_is_none(never: Any) -> None:
     (entry,) = read(lines({"id": 7, "time": AT, "expires_at": never, "retry_at": never}))
     assert (entry.expires_at, entry.retry_at) == (None, None)
     task = {"type": "task-received", "uuid": "a", "timestamp": AT, "expires": never, "eta": never}
-    assert read(lines(task)) == [Entry(us(AT), "a", Step.STARTED)]
+    assert read(lines(task)) == [LogEntry(us(AT), "a", LogStep.STARTED)]
 
 
 @pytest.mark.promise("doctor-reads-what-people-save")
@@ -279,12 +279,12 @@ def test_other_names_and_dates_as_the_caller_says() -> None:
     columns = {"time": "when", "id": "job_ref", "what": "code"}
     (april,) = read(text, columns=columns, day_first=True)
     (march,) = read(text, columns=columns, day_first=False)
-    assert (april.job, april.step, april.at - march.at) == ("a", Step.FAILED, 30 * 86_400_000_000)
+    assert (april.job, april.step, april.at - march.at) == ("a", LogStep.FAILED, 30 * 86_400_000_000)
     with pytest.raises(InvalidInput, match=r"^jobs .* column"):
         read(text, columns={"jobs": "job_ref"})
 
 
-def told(entries: list[Entry]) -> list[tuple[float, str, str, int | None]]:
+def told(entries: list[LogEntry]) -> list[tuple[float, str, str, int | None]]:
     """Seconds after the first, the job, what happened and the attempt."""
     return [((entry.at - entries[0].at) / 1e6, entry.job, entry.step.value, entry.attempt) for entry in entries]
 
@@ -460,4 +460,4 @@ def test_sqs_messages() -> None:
 
 def test_a_queue_can_be_named() -> None:
     with pytest.raises(InvalidInput, match=r"no row.*celery"):
-        read(CSV, queue=Queue.CELERY)
+        read(CSV, queue=LogFormat.CELERY)

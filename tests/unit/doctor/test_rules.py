@@ -12,7 +12,7 @@ import pytest
 from tests.wording import mentions
 
 from redrive.doctor.diagnosis import Diagnosis, examine
-from redrive.doctor.entry import Entry, Step
+from redrive.doctor.entry import LogEntry, LogStep
 from redrive.doctor.rules import Rule
 from redrive.doctor.timeline import timeline
 from redrive.errors import InvalidInput
@@ -21,22 +21,22 @@ START = 1_766_491_200
 HOOK = "https://erp.example/hooks"
 
 
-def job(name: str, at: float, ends: str, *, delay: float = 60, first: int = 1, **common: Any) -> list[Entry]:
+def job(name: str, at: float, ends: str, *, delay: float = 60, first: int = 1, **common: Any) -> list[LogEntry]:
     """A job's entries: enqueued ``at`` seconds after the start, an attempt for each of ``ends`` (``f`` or ``d``)."""
     moment = round((START + at) * 1e6)
-    found = [Entry(moment, name, Step.ENQUEUED, **common)]
+    found = [LogEntry(moment, name, LogStep.ENQUEUED, **common)]
     for number, end in enumerate(ends, first):
-        found.append(Entry(moment + 1_000_000, name, Step.STARTED, number, **common))
-        ended = Step.FAILED if end == "f" else Step.DELIVERED
-        found.append(Entry(moment + 2_000_000, name, ended, number, **common))
+        found.append(LogEntry(moment + 1_000_000, name, LogStep.STARTED, number, **common))
+        ended = LogStep.FAILED if end == "f" else LogStep.DELIVERED
+        found.append(LogEntry(moment + 2_000_000, name, ended, number, **common))
         moment += round(delay * 1e6)
     return found
 
 
-def traffic(seed: int = 1, count: int = 300, **common: Any) -> list[Entry]:
+def traffic(seed: int = 1, count: int = 300, **common: Any) -> list[LogEntry]:
     """Ordinary deliveries: most succeed at once, some after retries, and a few are given up."""
     choose = random.Random(seed)
-    found: list[Entry] = []
+    found: list[LogEntry] = []
     for number in range(count):
         ends = choose.choices(["d", "fd", "ffd", "fffffd"[-5:], "fffff"], [80, 10, 6, 2, 2])[0]
         about = {"event": f"order-{number}", "destination": HOOK, "max_attempts": 5, "producer": f"web-{number % 3}"}
@@ -49,7 +49,7 @@ def rules(diagnosis: Diagnosis) -> list[list[Rule]]:
     return [[finding.rule for finding in suspect.findings] for suspect in diagnosis.suspects]
 
 
-def found(entries: list[Entry]) -> list[Rule]:
+def found(entries: list[LogEntry]) -> list[Rule]:
     """What is found in a log that has ordinary traffic beside it, of one suspect."""
     mixed = entries + traffic()
     random.Random(2).shuffle(mixed)
@@ -73,7 +73,7 @@ ORDER = {"event": "order-X", "destination": HOOK, "max_attempts": 5}
 )
 def test_one_event_under_several_ids(name: str, differ: str) -> None:
     choose = random.Random(3)
-    entries: list[Entry] = []
+    entries: list[LogEntry] = []
     for number in range(8):
         at = number * 600
         made = name.format(at=START + at, random=UUID(int=choose.getrandbits(128)))
@@ -89,7 +89,7 @@ def test_one_event_under_several_ids(name: str, differ: str) -> None:
     "common", [{"payload": "same"}, {"destination": HOOK}, {}], ids=["payload", "destination", "ID"]
 )
 def test_the_same_without_an_event_in_the_log(common: dict[str, Any]) -> None:
-    entries: list[Entry] = []
+    entries: list[LogEntry] = []
     for number in range(8):
         entries += job(f"order-42-{START + number * 600}", number * 600, "fff", **common)
     (suspect,) = examine(entries).suspects
@@ -122,7 +122,7 @@ def test_two_producers_of_one_event() -> None:
 
 @pytest.mark.promise("doctor-finds-loops")
 def test_two_schedulers_of_one_job() -> None:
-    entries: list[Entry] = []
+    entries: list[LogEntry] = []
     for minute in range(10):
         for host in range(2):
             entries += job(
@@ -187,7 +187,7 @@ def test_neither_are_deploys_batches_schedules_and_single_replays() -> None:
     assert rules(examine(entries)) == []
 
 
-ALIKE: dict[str, list[Entry]] = {
+ALIKE: dict[str, list[LogEntry]] = {
     "some runs of one job fail": [
         entry for n in range(40) for entry in job(f"i{n}", n * 60, "f" if n % 9 == 0 else "d", payload="product-7")
     ],

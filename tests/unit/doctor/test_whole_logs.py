@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from redrive.doctor.diagnosis import examine
-from redrive.doctor.queues import Reader
+from redrive.doctor.queues import LogReader
 from redrive.doctor.rules import Rule
 
 AT = 1_766_491_200.0
@@ -102,7 +102,7 @@ def saved(lines: Iterator[Line]) -> bytes:
 @pytest.mark.parametrize("queue", sorted(WRITERS))
 @pytest.mark.full_except("bullmq-1")
 def test_nothing_is_suspected_in_ordinary_work(queue: str, seed: int) -> None:
-    suspects = examine(Reader().entries(saved(ordinary(WRITERS[queue], seed)))).suspects
+    suspects = examine(LogReader().entries(saved(ordinary(WRITERS[queue], seed)))).suspects
     assert [suspect.findings for suspect in suspects] == []
 
 
@@ -112,7 +112,7 @@ def test_nothing_is_suspected_in_ordinary_work(queue: str, seed: int) -> None:
 def test_a_job_that_is_enqueued_anew_whenever_it_fails_is_found(queue: str) -> None:
     write = WRITERS[queue]
     data = saved(ordinary(write, 1)) + saved(looping(write))
-    (suspect,) = examine(Reader().entries(data)).suspects
+    (suspect,) = examine(LogReader().entries(data)).suspects
     assert [finding.rule for finding in suspect.findings] == [Rule.ATTEMPTS_RISE, Rule.SEVERAL_IDS]
     assert suspect.attempts == 50
 
@@ -121,7 +121,7 @@ def test_a_job_that_is_enqueued_anew_whenever_it_fails_is_found(queue: str) -> N
 def test_a_visibility_timeout_that_is_shorter_than_the_task() -> None:
     task = {"uuid": "a", "name": "shop.export", "args": "(1,)", "retries": 0, "type": "task-received"}
     lines = [task | {"timestamp": AT + 3600 * hour} for hour in range(8)]
-    (suspect,) = examine(Reader().entries(saved(iter(lines)))).suspects
+    (suspect,) = examine(LogReader().entries(saved(iter(lines)))).suspects
     assert re.findall(r"\d+", suspect.findings[0].evidence) == ["8", "1"]
 
 
@@ -139,7 +139,7 @@ def test_a_task_that_enqueues_itself_when_it_fails() -> None:
         lines.append(
             {"type": "task-failed", "uuid": f"t{number}", "exception": "OSError()", "timestamp": AT + 60 * number + 9}
         )
-    (suspect,) = examine(Reader().entries(saved(iter(lines)))).suspects
+    (suspect,) = examine(LogReader().entries(saved(iter(lines)))).suspects
     assert [finding.rule for finding in suspect.findings] == [Rule.REPLAY_OF_REPLAY]
 
 
@@ -155,7 +155,7 @@ def test_what_bullmq_retries_by_itself_is_no_replay() -> None:
         {"id": f"{round(AT + n) * 1000}-0", "event": event, "jobId": "7", "prev": before}
         for n, (event, before) in enumerate(events)
     ]
-    assert examine(Reader().entries(saved(iter(lines)))).suspects == ()
+    assert examine(LogReader().entries(saved(iter(lines)))).suspects == ()
 
 
 @pytest.mark.promise("doctor-finds-loops", "doctor-knows-queues")
@@ -170,5 +170,5 @@ def test_a_job_of_bullmq_that_is_retried_by_hand_again_and_again() -> None:
         }
         for n, event in enumerate(events)
     ]
-    (suspect,) = examine(Reader().entries(saved(iter(lines)))).suspects
+    (suspect,) = examine(LogReader().entries(saved(iter(lines)))).suspects
     assert suspect.findings[0].rule is Rule.REPLAY_OF_REPLAY

@@ -8,7 +8,7 @@ from typing import Any
 from hypothesis import strategies as st
 
 from redrive.domain.decide import OWN_FAULTS_PER_ATTEMPT
-from redrive.domain.delivery import Disposition, Standing
+from redrive.domain.delivery import DeliverySnapshot, Disposition
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import Jitter, OnUnknown, Policy
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
@@ -23,8 +23,8 @@ OWN_FAULT = Outcome(OutcomeKind.DEFERRED, Category.OWN_FAULT)
 DISABLED = Outcome(OutcomeKind.DEFERRED, Category.DESTINATION_DISABLED)
 
 
-def leased(attempt: int = 1, max_attempts: int = 6, deadline_at: int = FAR, **more: Any) -> Standing:
-    return Standing(Disposition.LEASED, attempt, max_attempts, deadline_at, **more)
+def leased(attempt: int = 1, max_attempts: int = 6, deadline_at: int = FAR, **more: Any) -> DeliverySnapshot:
+    return DeliverySnapshot(Disposition.LEASED, attempt, max_attempts, deadline_at, **more)
 
 
 # ---- any input --------------------------------------------------------------------------------
@@ -53,7 +53,7 @@ POLICIES = st.builds(
     on_unknown=st.sampled_from(OnUnknown),
 )
 STANDINGS = st.builds(
-    Standing,
+    DeliverySnapshot,
     disposition=st.sampled_from(Disposition),
     attempt=NUMBERS,
     max_attempts=NUMBERS,

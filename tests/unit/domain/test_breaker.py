@@ -10,7 +10,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 from tests.wording import mentions
 
-from redrive.domain.breaker import HEARD_US, BreakerRules, BreakerState, Move, Seen, Window, judge_breaker, speaks
+from redrive.domain.breaker import (
+    HEARD_US,
+    BreakerRules,
+    BreakerState,
+    BreakerTransition,
+    BreakerWindow,
+    LatestAttempts,
+    judge_breaker,
+    speaks,
+)
 from redrive.domain.gates import Breaker
 from redrive.domain.outcome import (
     CONFIRM_FAILED,
@@ -105,8 +114,8 @@ def test_what_an_outcome_says_of_its_destinations_health(outcome: Outcome, says:
     assert speaks(outcome) is says
 
 
-def opened(window: Window, rules: BreakerRules = RULES) -> Move | None:
-    return judge_breaker(rules, NOW, BreakerState(), window, Seen())
+def opened(window: BreakerWindow, rules: BreakerRules = RULES) -> BreakerTransition | None:
+    return judge_breaker(rules, NOW, BreakerState(), window, LatestAttempts())
 
 
 @pytest.mark.promise("breaker-opens-at-its-share")
@@ -123,7 +132,7 @@ def opened(window: Window, rules: BreakerRules = RULES) -> Move | None:
     ],
 )
 def test_it_opens_at_a_share_of_failures_over_a_volume(succeeded: int, failed: int, opens: bool) -> None:
-    move = opened(Window(succeeded, failed))
+    move = opened(BreakerWindow(succeeded, failed))
     assert (move is not None) is opens
     if move is not None:
         assert move[:4] == (Breaker.OPEN, NOW + 30 * SECOND, 1, "opened")
@@ -132,8 +141,8 @@ def test_it_opens_at_a_share_of_failures_over_a_volume(succeeded: int, failed: i
 
 @pytest.mark.promise("breaker-opens-at-its-share")
 def test_it_opens_once_everybody_has_had_the_time_to_report() -> None:
-    assert opened(Window(0, 500, NOW - HEARD_US + 1)) is None
-    assert opened(Window(0, 500, NOW - HEARD_US)) is not None
+    assert opened(BreakerWindow(0, 500, NOW - HEARD_US + 1)) is None
+    assert opened(BreakerWindow(0, 500, NOW - HEARD_US)) is not None
     assert HEARD_US >= 1.5 * INTERVAL_S * SECOND, "the longest time between two reports"
 
 
@@ -142,8 +151,8 @@ def test_it_opens_once_everybody_has_had_the_time_to_report() -> None:
 @pytest.mark.full
 def test_one_more_failure_never_keeps_it_closed(succeeded: int, failed: int, share: float, volume: int) -> None:
     rules = BreakerRules(share=share, volume=volume)
-    if opened(Window(succeeded, failed), rules) is not None:
-        assert opened(Window(succeeded, failed + 1), rules) is not None
+    if opened(BreakerWindow(succeeded, failed), rules) is not None:
+        assert opened(BreakerWindow(succeeded, failed + 1), rules) is not None
         assert failed >= share * (succeeded + failed)
         assert succeeded + failed >= volume
 
@@ -156,27 +165,29 @@ def test_it_stays_open_twice_as_long_each_time_in_a_row_up_to_a_bound() -> None:
 
 
 @pytest.mark.promise("breaker-old-news")
-@pytest.mark.parametrize("seen", [Seen(), Seen(NOW, None), Seen(None, NOW), Seen(NOW, NOW)])
-def test_while_it_is_open_what_ends_changes_nothing(seen: Seen) -> None:
-    assert judge_breaker(RULES, NOW, BreakerState(Breaker.OPEN, NOW - SECOND, 1), Window(500, 500), seen) is None
+@pytest.mark.parametrize(
+    "seen", [LatestAttempts(), LatestAttempts(NOW, None), LatestAttempts(None, NOW), LatestAttempts(NOW, NOW)]
+)
+def test_while_it_is_open_what_ends_changes_nothing(seen: LatestAttempts) -> None:
+    assert judge_breaker(RULES, NOW, BreakerState(Breaker.OPEN, NOW - SECOND, 1), BreakerWindow(500, 500), seen) is None
 
 
 @pytest.mark.promise("breaker-old-news")
 @pytest.mark.parametrize(
     ("seen", "breaker", "what"),
     [
-        (Seen(), None, ""),
+        (LatestAttempts(), None, ""),
         # It had started before the destination was tried: that is old news.
-        (Seen(HALF_OPEN.since - 1, None), None, ""),
-        (Seen(None, HALF_OPEN.since - 1), None, ""),
-        (Seen(HALF_OPEN.since, None), Breaker.CLOSED, "closed"),
-        (Seen(None, HALF_OPEN.since), Breaker.OPEN, "reopened"),
-        (Seen(HALF_OPEN.since, HALF_OPEN.since - 1), Breaker.CLOSED, "closed"),
-        (Seen(HALF_OPEN.since - 1, HALF_OPEN.since + 1), Breaker.OPEN, "reopened"),
+        (LatestAttempts(HALF_OPEN.since - 1, None), None, ""),
+        (LatestAttempts(None, HALF_OPEN.since - 1), None, ""),
+        (LatestAttempts(HALF_OPEN.since, None), Breaker.CLOSED, "closed"),
+        (LatestAttempts(None, HALF_OPEN.since), Breaker.OPEN, "reopened"),
+        (LatestAttempts(HALF_OPEN.since, HALF_OPEN.since - 1), Breaker.CLOSED, "closed"),
+        (LatestAttempts(HALF_OPEN.since - 1, HALF_OPEN.since + 1), Breaker.OPEN, "reopened"),
     ],
 )
-def test_half_open_only_what_started_since_counts(seen: Seen, breaker: Breaker | None, what: str) -> None:
-    move = judge_breaker(RULES, NOW, HALF_OPEN, Window(0, 10_000), seen)
+def test_half_open_only_what_started_since_counts(seen: LatestAttempts, breaker: Breaker | None, what: str) -> None:
+    move = judge_breaker(RULES, NOW, HALF_OPEN, BreakerWindow(0, 10_000), seen)
     if breaker is None:
         assert move is None
         return
@@ -186,18 +197,18 @@ def test_half_open_only_what_started_since_counts(seen: Seen, breaker: Breaker |
 
 def test_each_failed_try_is_counted_and_a_success_forgets_them() -> None:
     standing, waits = BreakerState(), []
-    move = judge_breaker(RULES, NOW, standing, Window(0, 50), Seen())
+    move = judge_breaker(RULES, NOW, standing, BreakerWindow(0, 50), LatestAttempts())
     for _ in range(7):
         assert move is not None
         waits.append((move.until - NOW) // SECOND)
         standing = BreakerState(Breaker.HALF_OPEN, NOW, move.opens)
-        move = judge_breaker(RULES, NOW, standing, Window(0, 1), Seen(None, NOW))
+        move = judge_breaker(RULES, NOW, standing, BreakerWindow(0, 1), LatestAttempts(None, NOW))
     assert waits == [30, 60, 120, 240, 480, 600, 600]
     assert move is not None
     assert mentions(move.why, "trial", "failed", "7")
-    move = judge_breaker(RULES, NOW, standing, Window(1, 0), Seen(NOW, None))
+    move = judge_breaker(RULES, NOW, standing, BreakerWindow(1, 0), LatestAttempts(NOW, None))
     assert move is not None
-    assert move == Move(Breaker.CLOSED, 0, 0, "closed", move.why)
+    assert move == BreakerTransition(Breaker.CLOSED, 0, 0, "closed", move.why)
     assert mentions(move.why, "trial", "succeeded")
 
 
@@ -205,8 +216,8 @@ def test_each_failed_try_is_counted_and_a_success_forgets_them() -> None:
 @pytest.mark.parametrize("standing", [BreakerState(Breaker.OPEN, NOW, 3), HALF_OPEN])
 def test_switched_off_it_closes_and_never_opens(standing: BreakerState) -> None:
     off = replace(RULES, enabled=False)
-    assert judge_breaker(off, NOW, BreakerState(), Window(0, 10_000), Seen(None, NOW)) is None
-    move = judge_breaker(off, NOW, standing, Window(0, 10_000), Seen(None, NOW))
+    assert judge_breaker(off, NOW, BreakerState(), BreakerWindow(0, 10_000), LatestAttempts(None, NOW)) is None
+    move = judge_breaker(off, NOW, standing, BreakerWindow(0, 10_000), LatestAttempts(None, NOW))
     assert move is not None
     assert (move.breaker, move.opens, move.why) == (Breaker.CLOSED, 0, "circuit breakers are disabled")
 

@@ -29,8 +29,8 @@ from tests.unit.domain.rows import (
 )
 
 from redrive.domain import outcome as outcomes
-from redrive.domain.decide import MIN_DEFERRAL, OWN_FAULTS_PER_ATTEMPT, Decision, Entry, decide
-from redrive.domain.delivery import Cause, Disposition, Hold, Standing
+from redrive.domain.decide import MIN_DEFERRAL, OWN_FAULTS_PER_ATTEMPT, Decision, EntryKind, decide
+from redrive.domain.delivery import DeadLetterCause, DeliverySnapshot, Disposition, HoldReason
 from redrive.domain.effect import may_have_acted
 from redrive.domain.gates import blocks
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
@@ -40,7 +40,7 @@ from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.worker.outcomes import outcome_of
 
 
-def judge(standing: Standing, outcome: Outcome, on_unknown: OnUnknown = OnUnknown.RETRY) -> Decision:
+def judge(standing: DeliverySnapshot, outcome: Outcome, on_unknown: OnUnknown = OnUnknown.RETRY) -> Decision:
     return decide(standing, outcome, replace(PATIENT, on_unknown=on_unknown), NOW, 0.5)
 
 
@@ -54,7 +54,7 @@ def judge(standing: Standing, outcome: Outcome, on_unknown: OnUnknown = OnUnknow
 @settings(deadline=None, max_examples=600)
 @given(STANDINGS, OUTCOMES, POLICIES, CLOCKS, UNIT, EXTREME | st.integers(0, HOUR))
 def test_promises_over_every_input(
-    standing: Standing, outcome: Outcome, policy: Policy, now: int, u: float, min_delay: int
+    standing: DeliverySnapshot, outcome: Outcome, policy: Policy, now: int, u: float, min_delay: int
 ) -> None:
     decision = decide(standing, outcome, policy, now, u, min_delay)
     disposition, entry, cause = decision.disposition, decision.entry, decision.cause
@@ -64,12 +64,12 @@ def test_promises_over_every_input(
     assert decision.category is outcome.category
     told_to_wait = standing.disposition is Disposition.LEASED and blocks(outcome) and not outcome.block_destination
     flags = outcome.flags | (Flag.TOLD_TO_WAIT if told_to_wait else Flag.NONE)
-    assert decision.flags & ~Flag.LATE == (Flag.NONE if entry is Entry.DEFERRAL else flags)
-    assert (cause is not None) == (disposition is Disposition.DEAD and entry is not Entry.EVIDENCE)
+    assert decision.flags & ~Flag.LATE == (Flag.NONE if entry is EntryKind.DEFERRAL else flags)
+    assert (cause is not None) == (disposition is Disposition.DEAD and entry is not EntryKind.EVIDENCE)
     assert disposition is not Disposition.CANCELLED or standing.disposition is Disposition.CANCELLED
 
     if standing.disposition is not Disposition.LEASED:
-        assert entry is Entry.EVIDENCE
+        assert entry is EntryKind.EVIDENCE
         assert Flag.LATE in decision.flags
         if standing.disposition is Disposition.WAITING and outcome.kind in SUCCESS:
             assert disposition is SUCCESS[outcome.kind]
@@ -83,7 +83,7 @@ def test_promises_over_every_input(
     assert Flag.LATE not in decision.flags
     if outcome.kind in SUCCESS:
         expected = Decision(
-            SUCCESS[outcome.kind], Entry.ATTEMPT, outcome.category, standing.attempt, flags=outcome.flags
+            SUCCESS[outcome.kind], EntryKind.ATTEMPT, outcome.category, standing.attempt, flags=outcome.flags
         )
         assert decision == expected, "a success needs no budget"
         return
@@ -91,12 +91,12 @@ def test_promises_over_every_input(
     if disposition is Disposition.WAITING:
         assert now + decision.delay_us < standing.deadline_at, "never at or past the deadline"
         assert outcome.kind is not OutcomeKind.PERMANENT
-    elif cause is not Cause.AGE_EXHAUSTED:
+    elif cause is not DeadLetterCause.AGE_EXHAUSTED:
         assert decision.delay_us == 0
     if outcome.kind is OutcomeKind.PERMANENT:
-        assert cause is Cause.PERMANENT
+        assert cause is DeadLetterCause.PERMANENT
     if outcome.kind is OutcomeKind.UNKNOWN and policy.on_unknown is OnUnknown.HOLD:
-        assert cause is Cause.AMBIGUOUS
+        assert cause is DeadLetterCause.AMBIGUOUS
     assert decision.ambiguous is (may_have_acted(outcome.kind, outcome.category) or standing.ambiguous)
 
     twentieth = (
@@ -105,20 +105,20 @@ def test_promises_over_every_input(
         and standing.own_faults + 1 >= OWN_FAULTS_PER_ATTEMPT
     )
     if outcome.kind in ENGINE_ONLY and not twentieth:
-        assert (entry, decision.attempt) == (Entry.DEFERRAL, standing.attempt - 1), "not charged"
+        assert (entry, decision.attempt) == (EntryKind.DEFERRAL, standing.attempt - 1), "not charged"
         assert decision.delay_us >= max(MIN_DEFERRAL, min_delay)
-        assert cause in (None, Cause.AGE_EXHAUSTED)
+        assert cause in (None, DeadLetterCause.AGE_EXHAUSTED)
         parked = disposition is Disposition.WAITING and outcome.category is Category.DESTINATION_DISABLED
-        assert decision.hold is (Hold.DESTINATION_DISABLED if parked else Hold.NONE)
+        assert decision.hold is (HoldReason.DESTINATION_DISABLED if parked else HoldReason.NONE)
     else:
-        assert (entry, decision.attempt) == (Entry.ATTEMPT, standing.attempt - told_to_wait), "charged"
-        assert decision.hold is Hold.NONE
-        if disposition is Disposition.WAITING or cause is Cause.AGE_EXHAUSTED:
+        assert (entry, decision.attempt) == (EntryKind.ATTEMPT, standing.attempt - told_to_wait), "charged"
+        assert decision.hold is HoldReason.NONE
+        if disposition is Disposition.WAITING or cause is DeadLetterCause.AGE_EXHAUSTED:
             assert standing.attempt < standing.max_attempts or told_to_wait, "never beyond the attempt budget"
             asked = outcome.retry_after_us
             assert decision.delay_us == policy.delay(standing.attempt, u, asked)
             assert decision.delay_us >= min(max(asked or 0, 0), policy.retry_after_cap)
-        if cause in (Cause.ATTEMPTS_EXHAUSTED, Cause.WORKER_LOST):
+        if cause in (DeadLetterCause.ATTEMPTS_EXHAUSTED, DeadLetterCause.WORKER_LOST):
             assert standing.attempt >= standing.max_attempts
 
 
@@ -135,11 +135,13 @@ def test_promises_over_every_input(
 )
 def test_being_told_to_wait_ends_no_budget_but_the_age(outcome: Outcome) -> None:
     waits = judge(leased(6, 6, FAR), outcome)
-    assert (waits.disposition, waits.entry, waits.flags) == (Disposition.WAITING, Entry.ATTEMPT, Flag.TOLD_TO_WAIT)
+    assert (waits.disposition, waits.entry, waits.flags) == (Disposition.WAITING, EntryKind.ATTEMPT, Flag.TOLD_TO_WAIT)
     assert waits.attempt == 5, "the next one has the same number"
-    assert judge(leased(1, 6, NOW + SECOND), outcome).cause is Cause.AGE_EXHAUSTED
+    assert judge(leased(1, 6, NOW + SECOND), outcome).cause is DeadLetterCause.AGE_EXHAUSTED
     raised = Outcome(OutcomeKind.RETRYABLE, Category.RETRY_REQUESTED, retry_after_us=MINUTE, block_destination=True)
-    assert judge(leased(6, 6, FAR), raised).cause is Cause.ATTEMPTS_EXHAUSTED, "a handler has made its attempt"
+    assert judge(leased(6, 6, FAR), raised).cause is DeadLetterCause.ATTEMPTS_EXHAUSTED, (
+        "a handler has made its attempt"
+    )
 
 
 @pytest.mark.promise("decide-total")
@@ -150,7 +152,7 @@ def test_every_combination_of_words_is_decided() -> None:
         for attempt in (1, 5, 6):
             for on_unknown in OnUnknown:
                 policy = replace(PATIENT, on_unknown=on_unknown)
-                standing = Standing(disposition, attempt, 6, FAR, own_faults=OWN_FAULTS_PER_ATTEMPT - 1)
+                standing = DeliverySnapshot(disposition, attempt, 6, FAR, own_faults=OWN_FAULTS_PER_ATTEMPT - 1)
                 for kind in OutcomeKind:
                     for category in Category:
                         decision = decide(standing, Outcome(kind, category), policy, NOW, 0.5)
@@ -173,7 +175,7 @@ def test_a_whole_generation_stays_inside_both_budgets(seed: int, most: int, age:
         outcome = source.choice(failures)
         decision = decide(standing, outcome, policy, now, source.random())
         used = decision.attempt
-        if decision.entry is Entry.DEFERRAL:
+        if decision.entry is EntryKind.DEFERRAL:
             deferrals += outcome is OWN_FAULT
         else:
             starts += 1
@@ -197,7 +199,7 @@ def test_attempt_five_of_six_may_schedule_six_and_six_dead_letters() -> None:
     fifth = judge(leased(attempt=5), RETRYABLE)
     assert (fifth.disposition, fifth.delay_us) == (Disposition.WAITING, 64 * SECOND)
     sixth = judge(leased(attempt=6), RETRYABLE)
-    assert (sixth.disposition, sixth.cause) == (Disposition.DEAD, Cause.ATTEMPTS_EXHAUSTED)
+    assert (sixth.disposition, sixth.cause) == (Disposition.DEAD, DeadLetterCause.ATTEMPTS_EXHAUSTED)
 
 
 @pytest.mark.promise("decide-within-budget")
@@ -210,7 +212,7 @@ def test_the_rows_budget_counts_and_not_the_policys() -> None:
 @pytest.mark.promise("policy-age-bound")
 def test_five_attempts_within_six_hours() -> None:
     policy = Policy(max_attempts=5, max_age=6 * HOUR, base=30 * SECOND, cap=30 * MINUTE, jitter=Jitter.NONE)
-    for took, ends in ((0, Cause.ATTEMPTS_EXHAUSTED), (2 * HOUR, Cause.AGE_EXHAUSTED)):
+    for took, ends in ((0, DeadLetterCause.ATTEMPTS_EXHAUSTED), (2 * HOUR, DeadLetterCause.AGE_EXHAUSTED)):
         now, attempt = NOW, 0
         while True:
             attempt += 1
@@ -221,41 +223,41 @@ def test_five_attempts_within_six_hours() -> None:
             assert decision.delay_us == 30 * SECOND * 2 ** (attempt - 1)
             now += decision.delay_us
         assert decision.cause is ends
-        assert attempt == (5 if ends is Cause.ATTEMPTS_EXHAUSTED else 3)
+        assert attempt == (5 if ends is DeadLetterCause.ATTEMPTS_EXHAUSTED else 3)
 
 
 @pytest.mark.promise("exhausted-dead-letter", "permanent-dead-letter", "decide-permanent-never-schedules")
 @pytest.mark.parametrize(
     ("outcome", "attempt", "ambiguous", "on_unknown", "cause"),
     [
-        (RETRYABLE, 6, False, OnUnknown.RETRY, Cause.ATTEMPTS_EXHAUSTED),
-        (RETRYABLE, 6, True, OnUnknown.RETRY, Cause.ATTEMPTS_EXHAUSTED),
-        (RETRYABLE, 6, False, OnUnknown.CONFIRM, Cause.ATTEMPTS_EXHAUSTED),
-        (RETRYABLE, 6, True, OnUnknown.CONFIRM, Cause.AMBIGUOUS),
-        (RETRYABLE, 6, True, OnUnknown.HOLD, Cause.AMBIGUOUS),
+        (RETRYABLE, 6, False, OnUnknown.RETRY, DeadLetterCause.ATTEMPTS_EXHAUSTED),
+        (RETRYABLE, 6, True, OnUnknown.RETRY, DeadLetterCause.ATTEMPTS_EXHAUSTED),
+        (RETRYABLE, 6, False, OnUnknown.CONFIRM, DeadLetterCause.ATTEMPTS_EXHAUSTED),
+        (RETRYABLE, 6, True, OnUnknown.CONFIRM, DeadLetterCause.AMBIGUOUS),
+        (RETRYABLE, 6, True, OnUnknown.HOLD, DeadLetterCause.AMBIGUOUS),
         (RETRYABLE, 5, True, OnUnknown.HOLD, None),
         (UNKNOWN, 5, False, OnUnknown.RETRY, None),
-        (UNKNOWN, 6, False, OnUnknown.RETRY, Cause.ATTEMPTS_EXHAUSTED),
-        (UNKNOWN, 1, False, OnUnknown.HOLD, Cause.AMBIGUOUS),
-        (UNKNOWN, 6, False, OnUnknown.HOLD, Cause.AMBIGUOUS),
+        (UNKNOWN, 6, False, OnUnknown.RETRY, DeadLetterCause.ATTEMPTS_EXHAUSTED),
+        (UNKNOWN, 1, False, OnUnknown.HOLD, DeadLetterCause.AMBIGUOUS),
+        (UNKNOWN, 6, False, OnUnknown.HOLD, DeadLetterCause.AMBIGUOUS),
         (UNKNOWN, 1, False, OnUnknown.CONFIRM, None),
-        (UNKNOWN, 6, False, OnUnknown.CONFIRM, Cause.AMBIGUOUS),
+        (UNKNOWN, 6, False, OnUnknown.CONFIRM, DeadLetterCause.AMBIGUOUS),
         (outcomes.WORKER_LOST, 5, False, OnUnknown.RETRY, None),
-        (outcomes.WORKER_LOST, 6, False, OnUnknown.RETRY, Cause.WORKER_LOST),
-        (outcomes.WORKER_LOST, 1, False, OnUnknown.HOLD, Cause.AMBIGUOUS),
-        (outcomes.WORKER_LOST, 6, False, OnUnknown.CONFIRM, Cause.AMBIGUOUS),
-        (PERMANENT, 1, False, OnUnknown.RETRY, Cause.PERMANENT),
-        (PERMANENT, 6, True, OnUnknown.HOLD, Cause.PERMANENT),
+        (outcomes.WORKER_LOST, 6, False, OnUnknown.RETRY, DeadLetterCause.WORKER_LOST),
+        (outcomes.WORKER_LOST, 1, False, OnUnknown.HOLD, DeadLetterCause.AMBIGUOUS),
+        (outcomes.WORKER_LOST, 6, False, OnUnknown.CONFIRM, DeadLetterCause.AMBIGUOUS),
+        (PERMANENT, 1, False, OnUnknown.RETRY, DeadLetterCause.PERMANENT),
+        (PERMANENT, 6, True, OnUnknown.HOLD, DeadLetterCause.PERMANENT),
     ],
 )
 def test_why_a_generation_ends(
-    outcome: Outcome, attempt: int, ambiguous: bool, on_unknown: OnUnknown, cause: Cause | None
+    outcome: Outcome, attempt: int, ambiguous: bool, on_unknown: OnUnknown, cause: DeadLetterCause | None
 ) -> None:
     decision = judge(leased(attempt, ambiguous=ambiguous), outcome, on_unknown)
     assert decision.cause is cause
     assert decision.disposition is (Disposition.WAITING if cause is None else Disposition.DEAD)
     assert decision.ambiguous is (ambiguous or may_have_acted(outcome.kind, outcome.category))
-    assert decision.entry is Entry.ATTEMPT
+    assert decision.entry is EntryKind.ATTEMPT
 
 
 def test_o07_failures_before_a_byte_left_are_retried() -> None:
@@ -267,7 +269,7 @@ def test_o07_failures_before_a_byte_left_are_retried() -> None:
 def test_a_success_clears_what_was_ambiguous() -> None:
     for outcome in (outcomes.DELIVERED, outcomes.NO_OP):
         decision = judge(leased(attempt=6, ambiguous=True, deadline_at=NOW - 1), outcome)
-        assert decision == Decision(SUCCESS[outcome.kind], Entry.ATTEMPT, outcome.category, 6)
+        assert decision == Decision(SUCCESS[outcome.kind], EntryKind.ATTEMPT, outcome.category, 6)
 
 
 # ---- the age budget ---------------------------------------------------------------------------
@@ -278,7 +280,7 @@ def test_a_success_clears_what_was_ambiguous() -> None:
 def test_a_retry_lands_strictly_before_the_deadline(room: int, waits: bool) -> None:
     decision = judge(leased(deadline_at=NOW + room), RETRYABLE)
     assert decision.disposition is (Disposition.WAITING if waits else Disposition.DEAD)
-    assert decision.cause is (None if waits else Cause.AGE_EXHAUSTED)
+    assert decision.cause is (None if waits else DeadLetterCause.AGE_EXHAUSTED)
 
 
 @pytest.mark.parametrize("asked", [31 * DAY, 9_999_999_999 * SECOND, 10**20 * SECOND])
@@ -286,15 +288,15 @@ def test_o05_a_retry_after_past_the_deadline_ends_as_age_exhausted(asked: int) -
     asking = replace(RETRYABLE, retry_after_us=asked)
     policy = replace(PATIENT, retry_after_cap=100 * DAY)
     decision = decide(leased(), asking, policy, NOW, 0.5)
-    assert (decision.disposition, decision.cause) == (Disposition.DEAD, Cause.AGE_EXHAUSTED)
+    assert (decision.disposition, decision.cause) == (Disposition.DEAD, DeadLetterCause.AGE_EXHAUSTED)
     clamped = decide(leased(), asking, PATIENT, NOW, 0.5)
     assert (clamped.disposition, clamped.delay_us) == (Disposition.WAITING, PATIENT.retry_after_cap)
 
 
 @pytest.mark.promise("decide-permanent-never-schedules")
 def test_attempts_are_named_before_age() -> None:
-    assert judge(leased(attempt=6, deadline_at=NOW - 1), RETRYABLE).cause is Cause.ATTEMPTS_EXHAUSTED
-    assert judge(leased(attempt=1, deadline_at=NOW - 1), PERMANENT).cause is Cause.PERMANENT
+    assert judge(leased(attempt=6, deadline_at=NOW - 1), RETRYABLE).cause is DeadLetterCause.ATTEMPTS_EXHAUSTED
+    assert judge(leased(attempt=1, deadline_at=NOW - 1), PERMANENT).cause is DeadLetterCause.PERMANENT
 
 
 # ---- deferred and interrupted -----------------------------------------------------------------
@@ -305,32 +307,34 @@ def test_interrupted_gives_the_charge_back_however_often() -> None:
     for deferrals in (0, 18, 19, 20, 10**9):
         decision = judge(leased(attempt=6, own_faults=deferrals, ambiguous=True), outcomes.INTERRUPTED)
         assert decision == Decision(
-            Disposition.WAITING, Entry.DEFERRAL, Category.SHUTDOWN, 5, delay_us=MIN_DEFERRAL, ambiguous=True
+            Disposition.WAITING, EntryKind.DEFERRAL, Category.SHUTDOWN, 5, delay_us=MIN_DEFERRAL, ambiguous=True
         )
 
 
 @pytest.mark.promise("decide-deferred-never-charges")
-@pytest.mark.parametrize(("before", "entry"), [(0, Entry.DEFERRAL), (18, Entry.DEFERRAL), (19, Entry.ATTEMPT)])
-def test_the_twentieth_own_fault_in_a_row_is_charged(before: int, entry: Entry) -> None:
+@pytest.mark.parametrize(
+    ("before", "entry"), [(0, EntryKind.DEFERRAL), (18, EntryKind.DEFERRAL), (19, EntryKind.ATTEMPT)]
+)
+def test_the_twentieth_own_fault_in_a_row_is_charged(before: int, entry: EntryKind) -> None:
     assert OWN_FAULTS_PER_ATTEMPT == 20
     decision = judge(leased(own_faults=before), OWN_FAULT)
     assert (decision.disposition, decision.entry) == (Disposition.WAITING, entry)
     last = judge(leased(attempt=6, own_faults=before), OWN_FAULT)
-    assert last.cause is (Cause.ATTEMPTS_EXHAUSTED if entry is Entry.ATTEMPT else None)
+    assert last.cause is (DeadLetterCause.ATTEMPTS_EXHAUSTED if entry is EntryKind.ATTEMPT else None)
 
 
 @pytest.mark.promise("decide-deferred-never-charges")
 @pytest.mark.parametrize("category", [c for c in Category if c is not Category.OWN_FAULT])
 def test_no_other_wait_is_ever_charged(category: Category) -> None:
     decision = judge(leased(attempt=6, own_faults=10**6), Outcome(OutcomeKind.DEFERRED, category))
-    assert (decision.disposition, decision.entry) == (Disposition.WAITING, Entry.DEFERRAL)
+    assert (decision.disposition, decision.entry) == (Disposition.WAITING, EntryKind.DEFERRAL)
 
 
 @pytest.mark.promise("decide-deferred-never-charges")
 @pytest.mark.parametrize("category", Category)
 def test_an_interruption_is_never_charged_whatever_its_reason(category: Category) -> None:
     decision = judge(leased(attempt=6, own_faults=10**6), Outcome(OutcomeKind.INTERRUPTED, category))
-    assert (decision.disposition, decision.entry) == (Disposition.WAITING, Entry.DEFERRAL)
+    assert (decision.disposition, decision.entry) == (Disposition.WAITING, EntryKind.DEFERRAL)
 
 
 @pytest.mark.promise("deferred-minimum-delay")
@@ -350,9 +354,9 @@ def test_the_wait_doubles_while_a_fault_of_our_own_stays() -> None:
 
 def test_a_disabled_destination_holds_and_age_runs() -> None:
     held = judge(leased(own_faults=19), DISABLED)
-    assert (held.disposition, held.hold) == (Disposition.WAITING, Hold.DESTINATION_DISABLED)
+    assert (held.disposition, held.hold) == (Disposition.WAITING, HoldReason.DESTINATION_DISABLED)
     old = judge(leased(deadline_at=NOW + 1), DISABLED)
-    assert (old.cause, old.hold, old.entry) == (Cause.AGE_EXHAUSTED, Hold.NONE, Entry.DEFERRAL)
+    assert (old.cause, old.hold, old.entry) == (DeadLetterCause.AGE_EXHAUSTED, HoldReason.NONE, EntryKind.DEFERRAL)
 
 
 # ---- a cancellation that was asked for while it ran --------------------------------------------
@@ -361,16 +365,16 @@ def test_a_disabled_destination_holds_and_age_runs() -> None:
 @settings(deadline=None, max_examples=200)
 @given(STANDINGS, OUTCOMES, POLICIES)
 def test_a_requested_cancellation_ends_whatever_did_not_succeed(
-    standing: Standing, outcome: Outcome, policy: Policy
+    standing: DeliverySnapshot, outcome: Outcome, policy: Policy
 ) -> None:
     decision = decide(standing, outcome, policy, NOW, 0.5)
     asked = decide(standing._replace(cancel_requested=True), outcome, policy, NOW, 0.5)
     if standing.disposition is not Disposition.LEASED or outcome.kind in SUCCESS:
         assert asked == decision
     else:
-        assert asked == replace(decision, disposition=Disposition.CANCELLED, delay_us=0, cause=None, hold=Hold.NONE), (
-            "and what was charged stays so"
-        )
+        assert asked == replace(
+            decision, disposition=Disposition.CANCELLED, delay_us=0, cause=None, hold=HoldReason.NONE
+        ), "and what was charged stays so"
 
 
 # ---- late reports (contract 2) ------------------------------------------------------------------
@@ -379,12 +383,12 @@ def test_a_requested_cancellation_ends_whatever_did_not_succeed(
 @pytest.mark.parametrize("standing", [d for d in Disposition if d is not Disposition.LEASED])
 @pytest.mark.parametrize("kind", OutcomeKind)
 def test_late_reports(standing: Disposition, kind: OutcomeKind) -> None:
-    row = Standing(standing, 1, 6, FAR, ambiguous=True)
+    row = DeliverySnapshot(standing, 1, 6, FAR, ambiguous=True)
     decision = judge(row, Outcome(kind, Category.OK, flags=Flag.RECEIVER_DUPLICATE))
     accepted = standing is Disposition.WAITING and kind in SUCCESS
     assert decision == Decision(
         SUCCESS[kind] if accepted else standing,
-        Entry.EVIDENCE,
+        EntryKind.EVIDENCE,
         Category.OK,
         1,
         ambiguous=not accepted,
@@ -393,7 +397,7 @@ def test_late_reports(standing: Disposition, kind: OutcomeKind) -> None:
 
 
 def test_a_late_success_is_accepted_past_both_budgets() -> None:
-    row = Standing(Disposition.WAITING, 6, 6, NOW - DAY, ambiguous=True)
+    row = DeliverySnapshot(Disposition.WAITING, 6, 6, NOW - DAY, ambiguous=True)
     decision = judge(row, outcomes.DELIVERED, OnUnknown.HOLD)
     assert (decision.disposition, decision.ambiguous) == (Disposition.DELIVERED, False)
 

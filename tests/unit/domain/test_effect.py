@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from redrive.domain.effect import Effect, Tried, Verdict, judge
+from redrive.domain.effect import AttemptRecord, Effect, EffectVerdict, judge
 from redrive.domain.outcome import Flag
 
-NONE = Effect(Verdict.NONE)
-APPLIED = Effect(Verdict.APPLIED)
+NONE = Effect(EffectVerdict.NONE)
+APPLIED = Effect(EffectVerdict.APPLIED)
 REFUSED = ("permanent", "http_4xx")
 BUSY = ("retryable", "http_5xx")
 ASKED = ("retryable", "retry_requested")
@@ -21,15 +21,15 @@ ASKING = ("retryable", "confirm_failed")
 
 
 def in_doubt(*numbers: int) -> Effect:
-    return Effect(Verdict.IN_DOUBT, tuple((0, number) for number in numbers))
+    return Effect(EffectVerdict.IN_DOUBT, tuple((0, number) for number in numbers))
 
 
 def answered(status: int, outcome: str = "retryable", flags: Flag = Flag.NONE) -> tuple[str, str, Flag, int]:
     return (outcome, f"http_{status // 100}xx", flags, status)
 
 
-def history(*attempts: Any) -> list[Tried]:
-    return [Tried(0, number, *attempt) for number, attempt in enumerate(attempts, 1)]
+def history(*attempts: Any) -> list[AttemptRecord]:
+    return [AttemptRecord(0, number, *attempt) for number, attempt in enumerate(attempts, 1)]
 
 
 @pytest.mark.promise("effect-judged")
@@ -62,5 +62,5 @@ def test_what_attempts_say_of_the_effect(attempts: list[Any], effect: Effect) ->
 
 
 def test_attempts_are_named_with_their_generation() -> None:
-    attempts = [Tried(0, 2, *RAISED), Tried(1, 1, *BUSY), Tried(1, 2, *UNSURE)]
-    assert judge(attempts) == Effect(Verdict.IN_DOUBT, ((0, 2), (1, 2)))
+    attempts = [AttemptRecord(0, 2, *RAISED), AttemptRecord(1, 1, *BUSY), AttemptRecord(1, 2, *UNSURE)]
+    assert judge(attempts) == Effect(EffectVerdict.IN_DOUBT, ((0, 2), (1, 2)))

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from redrive.domain.fairness import (
-    Bound,
+    Bottleneck,
     Capacity,
     capacity,
     drain_us,
@@ -50,20 +50,20 @@ def test_jains_index_is_between_one_nth_and_one_and_knows_no_unit(shares: list[i
 
 def test_the_ceiling_is_the_least_of_what_slots_serve_and_what_rates_permit() -> None:
     half = 500_000.0
-    assert capacity(10, half, None, None) == Capacity(20.0, Bound.SLOTS)
-    assert capacity(10, half, 5.0, None) == Capacity(5.0, Bound.RATE)
-    assert capacity(10, half, 50.0, None) == Capacity(20.0, Bound.SLOTS)
-    assert capacity(10, half, None, 4) == Capacity(8.0, Bound.CONCURRENCY)
-    assert capacity(10, half, None, 400) == Capacity(20.0, Bound.SLOTS)
-    assert capacity(10, half, 8.0, 4) == Capacity(8.0, Bound.RATE)
-    assert capacity(10, half, 9.0, 4) == Capacity(8.0, Bound.CONCURRENCY)
+    assert capacity(10, half, None, None) == Capacity(20.0, Bottleneck.SLOTS)
+    assert capacity(10, half, 5.0, None) == Capacity(5.0, Bottleneck.RATE)
+    assert capacity(10, half, 50.0, None) == Capacity(20.0, Bottleneck.SLOTS)
+    assert capacity(10, half, None, 4) == Capacity(8.0, Bottleneck.CONCURRENCY)
+    assert capacity(10, half, None, 400) == Capacity(20.0, Bottleneck.SLOTS)
+    assert capacity(10, half, 8.0, 4) == Capacity(8.0, Bottleneck.RATE)
+    assert capacity(10, half, 9.0, 4) == Capacity(8.0, Bottleneck.CONCURRENCY)
 
 
 def test_without_a_worker_nothing_is_served_and_without_data_only_rates_are_known() -> None:
-    assert capacity(0, 500_000.0, 5.0, 3) == Capacity(0.0, Bound.NO_WORKER)
-    assert capacity(4, None, None, 3) == Capacity(None, Bound.UNKNOWN)
-    assert capacity(4, 0.0, None, None) == Capacity(None, Bound.UNKNOWN)
-    assert capacity(4, None, 5.0, None) == Capacity(5.0, Bound.RATE)
+    assert capacity(0, 500_000.0, 5.0, 3) == Capacity(0.0, Bottleneck.NO_WORKER)
+    assert capacity(4, None, None, 3) == Capacity(None, Bottleneck.UNKNOWN)
+    assert capacity(4, 0.0, None, None) == Capacity(None, Bottleneck.UNKNOWN)
+    assert capacity(4, None, 5.0, None) == Capacity(5.0, Bottleneck.RATE)
 
 
 def test_how_long_a_backlog_takes_to_drain() -> None:
@@ -88,14 +88,14 @@ def test_a_drain_is_finite_exactly_below_the_ceiling(waiting: int, each: float, 
 
 @pytest.mark.promise("overload-is-said")
 def test_overload_is_a_load_that_stays_above_a_known_ceiling_while_work_waits() -> None:
-    ceiling = Capacity(10.0, Bound.SLOTS)
+    ceiling = Capacity(10.0, Bottleneck.SLOTS)
     assert overloaded(ceiling, 11.0, 12.0, 1)
     assert not overloaded(ceiling, 10.0, 12.0, 1)
     assert not overloaded(ceiling, 11.0, 0.0, 500), "a burst that is over"
     assert not overloaded(ceiling, 3.0, 12.0, 500), "a burst that has just begun"
     assert not overloaded(ceiling, 11.0, 12.0, 0), "it is being done"
-    assert not overloaded(Capacity(0.0, Bound.NO_WORKER), 11.0, 12.0, 1)
-    assert not overloaded(Capacity(None, Bound.UNKNOWN), 11.0, 12.0, 1)
+    assert not overloaded(Capacity(0.0, Bottleneck.NO_WORKER), 11.0, 12.0, 1)
+    assert not overloaded(Capacity(None, Bottleneck.UNKNOWN), 11.0, 12.0, 1)
 
 
 def test_attempts_for_each_delivery_are_at_least_one() -> None:

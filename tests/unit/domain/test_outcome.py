@@ -9,18 +9,18 @@ import pytest
 
 from redrive.domain import outcome
 from redrive.domain.delivery import (
-    Cause,
-    Closed,
-    Closing,
+    AcceptResult,
+    AttemptCompletion,
+    CompletionStatus,
+    DeadLetterCause,
     DeadLetterState,
-    Decided,
     Disposition,
-    Enqueued,
-    Hold,
+    EnqueueResult,
+    EventToInsert,
+    HoldReason,
     Lane,
     NewDelivery,
-    NewEvent,
-    Published,
+    PublishResult,
 )
 from redrive.domain.outcome import CONFIRMED, Category, Flag, Outcome, OutcomeKind, confirmed
 from redrive.domain.policy import Policy
@@ -68,7 +68,7 @@ def test_numbers_that_are_stored() -> None:
         "CANCELLED": 5,
     }
     assert {lane.name: lane.value for lane in Lane} == {"FRESH": 0, "RETRY": 1, "REDRIVE": 2}
-    assert {hold.name: hold.value for hold in Hold} == {
+    assert {hold.name: hold.value for hold in HoldReason} == {
         "NONE": 0,
         "DESTINATION_DISABLED": 1,
         "OPERATOR": 2,
@@ -87,7 +87,7 @@ def test_numbers_that_are_stored() -> None:
 
 
 def test_words_that_are_stored() -> None:
-    assert [cause.value for cause in Cause] == [
+    assert [cause.value for cause in DeadLetterCause] == [
         "attempts_exhausted",
         "age_exhausted",
         "permanent",
@@ -96,8 +96,8 @@ def test_words_that_are_stored() -> None:
         "imported",
     ]
     assert [state.value for state in DeadLetterState] == ["open", "redriven", "discarded"]
-    assert [decided.value for decided in Decided] == ["created", "duplicate", "conflict", "refused"]
-    assert [closed.value for closed in Closed] == [
+    assert [decided.value for decided in AcceptResult] == ["created", "duplicate", "conflict", "refused"]
+    assert [closed.value for closed in CompletionStatus] == [
         "applied",
         "already",
         "late_accepted",
@@ -164,20 +164,20 @@ def test_the_named_outcomes() -> None:
 
 
 def test_o11_no_record_that_a_producer_makes_has_an_attempt_number() -> None:
-    for record in (NewDelivery, NewEvent):
+    for record in (NewDelivery, EventToInsert):
         assert not set(record._fields) & {"attempt", "attempts", "generation", "fence", "disposition", "deadline_at"}
 
 
 def test_records_are_frozen_and_start_plain() -> None:
     new = NewDelivery(b"d" * 16, "invoice", "acme", "", Policy(), b"h" * 32, b"{}")
-    assert (new.envelope_version, new.delay_us, new.available_at, new.hold) == (1, 0, None, Hold.NONE)
+    assert (new.envelope_version, new.delay_us, new.available_at, new.hold) == (1, 0, None, HoldReason.NONE)
     for record, name in (
         (new, "delay_us"),
-        (NewEvent(b"e" * 16, "e", "order.paid", "acme", b"{}", b"h" * 32, "application/json"), "payload"),
-        (Enqueued(1, b"d" * 16, Decided.CREATED), "seq"),
-        (Published(b"e" * 16, Decided.CREATED), "decided"),
+        (EventToInsert(b"e" * 16, "e", "order.paid", "acme", b"{}", b"h" * 32, "application/json"), "payload"),
+        (EnqueueResult(1, b"d" * 16, AcceptResult.CREATED), "seq"),
+        (PublishResult(b"e" * 16, AcceptResult.CREATED), "decided"),
     ):
         with pytest.raises(AttributeError):
             setattr(record, name, None)
-    assert Published(b"e" * 16, Decided.CREATED).deliveries == ()
-    assert Closing._field_defaults == {"min_delay_us": 0, "delivery_id": b"", "lease": None}
+    assert PublishResult(b"e" * 16, AcceptResult.CREATED).deliveries == ()
+    assert AttemptCompletion._field_defaults == {"min_delay_us": 0, "delivery_id": b"", "lease": None}

@@ -67,8 +67,8 @@ def test_six_attempts_equal_jitter() -> None:
 @pytest.mark.promise("policy-age-bound")
 def test_half_a_minute_to_half_an_hour() -> None:
     ceilings = [30, 60, 120, 240, 480, 960, 1800, 1800]
-    assert [ISSUE_SIX_HOURS.ceiling(n) for n in range(1, 9)] == [s * SECOND for s in ceilings]
-    assert sum(ISSUE_SIX_HOURS.ceiling(n) for n in range(1, 5)) < ISSUE_SIX_HOURS.max_age
+    assert [ISSUE_SIX_HOURS.max_delay(n) for n in range(1, 9)] == [s * SECOND for s in ceilings]
+    assert sum(ISSUE_SIX_HOURS.max_delay(n) for n in range(1, 5)) < ISSUE_SIX_HOURS.max_age
 
 
 def test_the_defaults_are_what_they_say() -> None:
@@ -108,7 +108,7 @@ def test_every_delay_is_a_whole_number_between_floor_and_cap(policy: Policy, att
 @settings(deadline=None)
 @given(any_policy(), st.integers(1, 1000), UNIT, UNIT)
 def test_delays_grow_with_u_and_ceilings_with_the_attempt(policy: Policy, n: int, u: float, v: float) -> None:
-    assert policy.ceiling(n) <= policy.ceiling(n + 1) <= policy.cap
+    assert policy.max_delay(n) <= policy.max_delay(n + 1) <= policy.cap
     assert policy.delay(n, min(u, v)) <= policy.delay(n, max(u, v))
 
 
@@ -123,7 +123,7 @@ def test_delays_grow_with_u_and_ceilings_with_the_attempt(policy: Policy, n: int
 def test_ceilings_are_the_exponential(base: int, factor: float, cap: int, attempt: int) -> None:
     """Against exact fractions, rounded down to a microsecond once, at the end."""
     exact = min(Fraction(base) * Fraction(factor) ** (attempt - 1), Fraction(cap))
-    assert Policy(base=f"{base}us", factor=factor, cap=f"{cap}us").ceiling(attempt) == int(exact)
+    assert Policy(base=f"{base}us", factor=factor, cap=f"{cap}us").max_delay(attempt) == int(exact)
 
 
 @pytest.mark.parametrize("jitter", Jitter)
@@ -150,14 +150,14 @@ def test_jitter_spreads_as_named() -> None:
 def test_o09_any_attempt_number_has_a_delay(attempt: int, factor: float) -> None:
     policy = Policy(max_attempts=1000, base=300 * SECOND, cap=HOUR, factor=factor, jitter=Jitter.NONE)
     expected = 300 * SECOND if attempt <= 1 or factor == 1.0 else HOUR
-    assert policy.ceiling(attempt) == policy.delay(attempt, 0.5) == expected
+    assert policy.max_delay(attempt) == policy.delay(attempt, 0.5) == expected
 
 
 def test_o09_slow_growth_and_small_bases_stay_capped() -> None:
     slow = Policy(base="1us", factor=1.001, cap="500us", jitter=Jitter.NONE)
-    assert [slow.ceiling(n) for n in (1, 2, 500, 1000, 10**6)] == [1, 1, 1, 2, 500]
-    assert [Policy(base=0).ceiling(n) for n in (1, 64, 10**6)] == [0, 0, 0]
-    assert Policy(base=HOUR, cap=MINUTE).ceiling(1) == MINUTE
+    assert [slow.max_delay(n) for n in (1, 2, 500, 1000, 10**6)] == [1, 1, 1, 2, 500]
+    assert [Policy(base=0).max_delay(n) for n in (1, 64, 10**6)] == [0, 0, 0]
+    assert Policy(base=HOUR, cap=MINUTE).max_delay(1) == MINUTE
 
 
 # ---- O-10: a thousand deliveries that failed together -----------------------------------------
@@ -173,7 +173,7 @@ def per_second(policy: Policy, attempt: int, retry_after: int | None = None) -> 
 def test_o10_no_second_gets_more_than_its_share(jitter: Jitter, most: float) -> None:
     policy = Policy(base=SECOND, cap=15 * MINUTE, jitter=jitter)
     seconds = per_second(policy, attempt=5)
-    assert policy.ceiling(5) == 16 * SECOND
+    assert policy.max_delay(5) == 16 * SECOND
     assert max(seconds.values()) <= most * 1000
     assert max(seconds) == 15
     assert len(seconds) == (16 if jitter is Jitter.FULL else 8)
@@ -223,7 +223,7 @@ def test_retry_after_bounds(policy: Policy, attempt: int, u: float, asked: int) 
     clamped = min(max(asked, 0), policy.retry_after_cap)
     assert type(delay) is int
     assert max(policy.floor, clamped, policy.delay(attempt, u)) <= delay
-    assert delay <= max(policy.floor, clamped + policy.ceiling(attempt))
+    assert delay <= max(policy.floor, clamped + policy.max_delay(attempt))
 
 
 # ---- what is refused --------------------------------------------------------------------------

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from redrive.domain.release import HALT_SAMPLE, Progress, fails_too_often
+from redrive.domain.release import HALT_SAMPLE, ReplayProgress, fails_too_often
 
 
 @pytest.mark.parametrize(
@@ -20,5 +20,5 @@ from redrive.domain.release import HALT_SAMPLE, Progress, fails_too_often
 def test_a_share_of_failures_halts_once_enough_have_ended(
     delivered: int, failed: int, canary: int, halts: bool
 ) -> None:
-    lately = Progress(1000, delivered + failed, 0, delivered, failed)
+    lately = ReplayProgress(1000, delivered + failed, 0, delivered, failed)
     assert fails_too_often(lately, canary, halt_percent=10) is halts

@@ -11,7 +11,7 @@ from redrive import DestinationSettings, SigningSecret
 from redrive.domain.gates import Rate
 from redrive.domain.instants import read_past
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.ledger.queries.criteria import AuditFilter, DeadFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import AuditFilter, DeadLetterFilter, DeliveryFilter
 from redrive.recovery.resend import Resend
 
 NOW_S = 1_790_000_000
@@ -21,8 +21,8 @@ TIMES = [
     (Resend, {}, "until"),
     (DeliveryFilter, {}, "since"),
     (DeliveryFilter, {}, "dead_until"),
-    (DeadFilter, {}, "until"),
-    (DeadFilter, {}, "accepted_since"),
+    (DeadLetterFilter, {}, "until"),
+    (DeadLetterFilter, {}, "accepted_since"),
     (AuditFilter, {}, "since"),
 ]
 

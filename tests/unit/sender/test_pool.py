@@ -7,17 +7,17 @@ import socket
 
 import pytest
 
-from redrive.webhooks.sender import Endpoint, IPAddress
+from redrive.webhooks.sender import HttpEndpoint, IPAddress
 from redrive.webhooks.sender.pool import SLOT, Pools
-from redrive.webhooks.sender.protocol import Connection
+from redrive.webhooks.sender.protocol import SenderConnection
 
 
 def allow(address: IPAddress) -> str | None:
     return None
 
 
-A = Endpoint("http", "a.example", 80, guard=allow)
-B = Endpoint("http", "b.example", 80, guard=allow)
+A = HttpEndpoint("http", "a.example", 80, guard=allow)
+B = HttpEndpoint("http", "b.example", 80, guard=allow)
 
 
 def make(total: int, each: int) -> Pools:
@@ -47,7 +47,7 @@ def test_a_connection_that_is_handed_over_and_cancelled_in_one_turn_is_idle_agai
         pool = pools.pool(A)
         assert pools.take(pool, fresh=False) is SLOT
         ends = socket.socketpair()
-        connection = Connection(pools, pool, ends[0], secure=False)
+        connection = SenderConnection(pools, pool, ends[0], secure=False)
         connection.has_slot = True
         connection.max_age_at = pools.loop.time() + 60
         waiting = asyncio.create_task(pools.wait(pool, fresh=False, until=pools.loop.time() + 60))
@@ -123,13 +123,13 @@ def test_who_waits_too_long_gets_nothing_and_leaves_nothing():
     asyncio.run(main())
 
 
-def connection_of(pools: Pools, endpoint: Endpoint, kept: list[socket.socket]) -> Connection:
+def connection_of(pools: Pools, endpoint: HttpEndpoint, kept: list[socket.socket]) -> SenderConnection:
     """One that holds a slot."""
     pool = pools.pool(endpoint)
     assert pools.take(pool, fresh=False) is SLOT
     ends = socket.socketpair()
     kept += ends
-    connection = Connection(pools, pool, ends[0], secure=False)
+    connection = SenderConnection(pools, pool, ends[0], secure=False)
     connection.has_slot = True
     connection.max_age_at = pools.loop.time() + 60
     return connection

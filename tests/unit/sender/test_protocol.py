@@ -10,10 +10,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from redrive.webhooks.observation import Failure, Fault, Observation, Phase, Response
-from redrive.webhooks.sender import Endpoint, IPAddress, Request
+from redrive.webhooks.observation import Fault, Observation, Phase, Response, TransportFailure
+from redrive.webhooks.sender import HttpEndpoint, IPAddress, Request
 from redrive.webhooks.sender.pool import Pools
-from redrive.webhooks.sender.protocol import MAX_INTERIM, Connection
+from redrive.webhooks.sender.protocol import MAX_INTERIM, SenderConnection
 
 HEAD = b"HTTP/1.1 200 OK\r\n"
 OK = HEAD + b"Content-Length: 2\r\n\r\nok"
@@ -23,7 +23,7 @@ def allow(address: IPAddress) -> str | None:
     return None
 
 
-ENDPOINT = Endpoint("http", "a.example", 80, guard=allow)
+ENDPOINT = HttpEndpoint("http", "a.example", 80, guard=allow)
 
 
 class FakeTransport(asyncio.Transport):
@@ -60,7 +60,7 @@ class Rig:
         self.pools.take(self.pool, fresh=False)
         self.ends = socket.socketpair()
         self.transport = FakeTransport()
-        self.connection = Connection(self.pools, self.pool, self.ends[0], secure=False)
+        self.connection = SenderConnection(self.pools, self.pool, self.ends[0], secure=False)
         self.connection.has_slot = True
         self.connection.connection_made(self.transport)
         self.request = Request(ENDPOINT, b"/", [], b"{}", **limits)
@@ -334,7 +334,7 @@ MALFORMED = [
 def test_what_has_no_final_status_of_http_1_is_malformed(data):
     for pieces in cuts(data):
         seen, reused = see(pieces, end=False)
-        assert isinstance(seen, Failure), pieces
+        assert isinstance(seen, TransportFailure), pieces
         assert (seen.phase, seen.fault, seen.sent) == (Phase.HEAD, Fault.MALFORMED, True), pieces
         assert seen.detail.replace("_", "").isalnum(), seen
         assert not reused
@@ -352,7 +352,7 @@ def test_a_head_may_be_as_large_as_the_cap_and_no_larger():
                 if size <= limit:
                     assert isinstance(seen, Response), (size, pieces)
                 else:
-                    assert seen == Failure(Phase.HEAD, Fault.MALFORMED, True, "head_too_large"), (
+                    assert seen == TransportFailure(Phase.HEAD, Fault.MALFORMED, True, "head_too_large"), (
                         size,
                         pieces,
                     )
@@ -362,13 +362,13 @@ def test_a_long_reason_counts():
     data = b"HTTP/1.1 200 " + b"a" * 500 + b"\r\nContent-Length: 0\r\n\r\n"
     assert isinstance(see([data], max_response_head=len(data))[0], Response)
     seen, _ = see([data], max_response_head=len(data) - 1)
-    assert seen == Failure(Phase.HEAD, Fault.MALFORMED, True, "head_too_large")
+    assert seen == TransportFailure(Phase.HEAD, Fault.MALFORMED, True, "head_too_large")
 
 
 def test_a_head_without_an_end_stops_at_the_cap():
     pieces = [HEAD] + [b"X: " + b"a" * 100 + b"\r\n"] * 1_000
     seen, _ = see(pieces, max_response_head=2_000)
-    assert seen == Failure(Phase.HEAD, Fault.MALFORMED, True, "head_too_large")
+    assert seen == TransportFailure(Phase.HEAD, Fault.MALFORMED, True, "head_too_large")
 
 
 @pytest.mark.promise("body-cap")
@@ -411,7 +411,7 @@ def test_endless_trailers_and_extensions_stop():
 )
 def test_an_end_before_the_head_is_whole_is_lost_and_sent(data, phase):
     seen, _ = see([data] if data else [])
-    assert seen == Failure(phase, Fault.LOST, True, "eof")
+    assert seen == TransportFailure(phase, Fault.LOST, True, "eof")
 
 
 def run_rig(test) -> None:  # type: ignore[no-untyped-def]
@@ -525,7 +525,7 @@ def test_the_deadline_names_itself(times, expected):
         waiter = rig.connection.exchange(rig.request, times[0] - 15.0, times[1])
         assert rig.connection.deadline == 5.0
         rig.connection.expire()
-        assert waiter.result() == Failure(Phase.SEND, Fault.TIMEOUT, True, expected)
+        assert waiter.result() == TransportFailure(Phase.SEND, Fault.TIMEOUT, True, expected)
 
     run_rig(test)
 
@@ -537,7 +537,7 @@ def test_the_first_byte_lifts_only_its_own_deadline():
         rig.connection.data_received(b"H")
         assert rig.connection.deadline == 20.0
         rig.connection.expire()
-        assert waiter.result() == Failure(Phase.HEAD, Fault.TIMEOUT, True, "total")
+        assert waiter.result() == TransportFailure(Phase.HEAD, Fault.TIMEOUT, True, "total")
 
     run_rig(test)
 
@@ -578,8 +578,8 @@ def test_anything_at_all_ends_in_one_observation(pieces, start_well):
     seen, _ = see(pieces)
     whole, _ = see([b"".join(pieces)] if pieces else [])
     assert type(seen) is type(whole)  # how it is cut changes nothing
-    if isinstance(seen, Failure):
-        assert isinstance(whole, Failure)
+    if isinstance(seen, TransportFailure):
+        assert isinstance(whole, TransportFailure)
         assert (seen.phase, seen.fault, seen.sent) == (whole.phase, whole.fault, True)
     else:
         assert isinstance(whole, Response)

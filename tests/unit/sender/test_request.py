@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from redrive.errors import InvalidInput
-from redrive.webhooks.sender import Endpoint, IPAddress, Proxy, Request, Timeouts, Tls
+from redrive.webhooks.sender import HttpEndpoint, IPAddress, Proxy, Request, Timeouts, Tls
 from redrive.webhooks.sender.request import RESERVED_HEADERS
 
 
@@ -13,7 +13,7 @@ def allow(address: IPAddress) -> str | None:
     return None
 
 
-HTTP = Endpoint("http", "a.example", 80, guard=allow)
+HTTP = HttpEndpoint("http", "a.example", 80, guard=allow)
 
 
 @pytest.mark.parametrize(
@@ -28,7 +28,7 @@ HTTP = Endpoint("http", "a.example", 80, guard=allow)
     ],
 )
 def test_the_host_header_names_the_port_only_where_it_is_not_the_default(scheme, host, port, expected):
-    request = Request(Endpoint(scheme, host, port, guard=allow), b"/", [], b"")
+    request = Request(HttpEndpoint(scheme, host, port, guard=allow), b"/", [], b"")
     assert b"\r\nHost: " + expected + b"\r\n" in request.wire()
 
 
@@ -91,20 +91,20 @@ def test_a_target_is_a_path_of_visible_ascii(target):
 )
 def test_a_host_is_an_ascii_name_or_a_literal(host):
     with pytest.raises(InvalidInput):
-        Endpoint("http", host, 80, guard=allow)
+        HttpEndpoint("http", host, 80, guard=allow)
 
 
 @pytest.mark.parametrize("port", [0, -1, 65_536])
 def test_a_port_is_in_range(port):
     with pytest.raises(InvalidInput):
-        Endpoint("http", "a", port, guard=allow)
+        HttpEndpoint("http", "a", port, guard=allow)
     with pytest.raises(InvalidInput):
         Proxy("a", port)
 
 
 def test_a_scheme_is_http_or_https():
     with pytest.raises(InvalidInput):
-        Endpoint("ftp", "a", 80, guard=allow)  # type: ignore[arg-type]
+        HttpEndpoint("ftp", "a", 80, guard=allow)  # type: ignore[arg-type]
 
 
 @pytest.mark.promise("bad-policy")
@@ -117,25 +117,25 @@ def test_timeouts_are_positive_and_finite(name, value):
 
 def test_endpoints_are_equal_exactly_when_every_term_is():
     base = ("https", "a.example", 443)
-    one, same = Endpoint(*base, guard=allow), Endpoint(*base, guard=allow)
+    one, same = HttpEndpoint(*base, guard=allow), HttpEndpoint(*base, guard=allow)
     assert one == same
     assert hash(one) == hash(same)
     others = [
-        Endpoint("http", "a.example", 443, guard=allow),
-        Endpoint("https", "b.example", 443, guard=allow),
-        Endpoint("https", "a.example", 444, guard=allow),
-        Endpoint(*base, guard=lambda address: None),
-        Endpoint(*base, guard=allow, tls=Tls(ca_file="ca.pem")),
-        Endpoint(*base, guard=allow, tls=Tls(client_cert_file="c.pem", client_key_file="k.pem")),
-        Endpoint(*base, guard=allow, proxy=Proxy("p", 3128)),
-        Endpoint(*base, guard=allow, proxy=Proxy("p", 3128, b"Basic eA==")),
+        HttpEndpoint("http", "a.example", 443, guard=allow),
+        HttpEndpoint("https", "b.example", 443, guard=allow),
+        HttpEndpoint("https", "a.example", 444, guard=allow),
+        HttpEndpoint(*base, guard=lambda address: None),
+        HttpEndpoint(*base, guard=allow, tls=Tls(ca_file="ca.pem")),
+        HttpEndpoint(*base, guard=allow, tls=Tls(client_cert_file="c.pem", client_key_file="k.pem")),
+        HttpEndpoint(*base, guard=allow, proxy=Proxy("p", 3128)),
+        HttpEndpoint(*base, guard=allow, proxy=Proxy("p", 3128, b"Basic eA==")),
     ]
     assert len({one, *others}) == 1 + len(others)
 
 
 def test_nothing_secret_is_printed():
     proxy = Proxy("p", 3128, b"Basic c2VjcmV0")
-    endpoint = Endpoint("https", "a.example", 443, guard=allow, proxy=proxy)
+    endpoint = HttpEndpoint("https", "a.example", 443, guard=allow, proxy=proxy)
     request = Request(endpoint, b"/", [(b"Authorization", b"Bearer s3cret")], b"pa55")
     assert not any(word in repr(request) for word in ("s3cret", "c2VjcmV0", "pa55"))
 

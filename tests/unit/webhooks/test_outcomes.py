@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.units import TEN_YEARS
 from redrive.errors import InvalidInput
-from redrive.webhooks.observation import Failure, Fault, Phase, Response
+from redrive.webhooks.observation import Fault, Phase, Response, TransportFailure
 from redrive.webhooks.outcomes import MAX_EXCERPT, OutcomeTable, excerpt
 
 NOW_US = 1_787_277_600_000_000  # 2026-08-21T02:00:00Z
@@ -61,7 +61,7 @@ def test_every_status(status: int) -> None:
 @pytest.mark.promise("unknown-after-write", "outcome-total", "outcome-table")
 @pytest.mark.parametrize(("phase", "fault", "sent"), list(product(Phase, Fault, (False, True))))
 def test_every_failure(phase: Phase, fault: Fault, sent: bool) -> None:
-    got = TABLE.classify(Failure(phase, fault, sent, "ECONNRESET"), NOW_US)
+    got = TABLE.classify(TransportFailure(phase, fault, sent, "ECONNRESET"), NOW_US)
     assert got.status is None
     assert got.retry_after_us is None
     assert got.flags is Flag.NONE
@@ -100,13 +100,13 @@ def test_every_failure(phase: Phase, fault: Fault, sent: bool) -> None:
     ],
 )
 def test_unsent_failures_are_retried_within_the_budget(phase: Phase, fault: Fault) -> None:
-    assert TABLE.classify(Failure(phase, fault, False), NOW_US).kind is R
+    assert TABLE.classify(TransportFailure(phase, fault, False), NOW_US).kind is R
 
 
 @pytest.mark.promise("outcome-table")
 def test_a_certificate_may_be_retried_by_choice() -> None:
     table = OutcomeTable.build(certificate="retryable")
-    got = table.classify(Failure(Phase.TLS, Fault.CERTIFICATE, False), NOW_US)
+    got = table.classify(TransportFailure(Phase.TLS, Fault.CERTIFICATE, False), NOW_US)
     assert (got.kind, got.category) == (R, Category.TLS)
     for other in ("unknown", "delivered", "no", ""):
         with pytest.raises(InvalidInput):
@@ -313,7 +313,7 @@ def test_total_over_responses(
 def test_sent_is_never_retryable_and_unsent_never_unknown(
     table: OutcomeTable, phase: Phase, fault: Fault, sent: bool, detail: str
 ) -> None:
-    got = table.classify(Failure(phase, fault, sent, detail), NOW_US)
+    got = table.classify(TransportFailure(phase, fault, sent, detail), NOW_US)
     if sent:
         assert got.kind is U
     else:

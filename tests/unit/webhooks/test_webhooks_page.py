@@ -13,7 +13,7 @@ from redrive.domain.gates import blocks
 from redrive.domain.outcome import Outcome, OutcomeKind
 from redrive.errors import InvalidInput
 from redrive.webhooks.catalog import SIGNATURE, VARYING
-from redrive.webhooks.observation import NO_SLOT, Failure, Fault, Observation, Phase, Response
+from redrive.webhooks.observation import NO_SLOT, Fault, Observation, Phase, Response, TransportFailure
 from redrive.webhooks.outcomes import OutcomeTable
 from redrive.webhooks.signing import Signer, generate_secret
 
@@ -71,9 +71,9 @@ def test_every_status_means_what_the_page_says() -> None:
 def test_every_failure_means_what_the_page_says() -> None:
     seen: dict[str, Observation] = {}
     for phase, fault, sent in product(Phase, Fault, (False, True)):
-        seen[f"{'yes' if sent else 'no'} {phase} {fault}"] = Failure(phase, fault, sent)
+        seen[f"{'yes' if sent else 'no'} {phase} {fault}"] = TransportFailure(phase, fault, sent)
     # No connection was free: whatever else is known, the row of `pool` is meant.
-    seen[f"no {Phase.CONNECT} {NO_SLOT}"] = Failure(Phase.CONNECT, Fault.TIMEOUT, False, NO_SLOT)
+    seen[f"no {Phase.CONNECT} {NO_SLOT}"] = TransportFailure(Phase.CONNECT, Fault.TIMEOUT, False, NO_SLOT)
     table = rows("Write started")
     check(table, seen, lambda row, name: all(named(cell, word) for cell, word in zip(row, name.split(), strict=False)))
 

@@ -9,7 +9,7 @@ from redrive.api.authorization import Caller, DeliveryId
 from redrive.api.requests import says
 from redrive.api.route import serve
 from redrive.api.routes.deliveries import State
-from redrive.api.routes.pagination import Past, Reason, Which, common
+from redrive.api.routes.pagination import FilterParams, Past, Reason, common
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeliveryFilter
 from redrive.recovery.bulk import Bulk
@@ -20,7 +20,7 @@ SelectedAt = Annotated[Past, says("The preview's `selected_at`. Deliveries accep
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class BulkSelection(Which):
+class BulkSelection(FilterParams):
     """Unfinished deliveries, selected by ID or by filters."""
 
     deliveries: Annotated[tuple[DeliveryId, ...], says("Delivery IDs to select.", minItems=1, maxItems=1000)] = ()

@@ -8,30 +8,30 @@ from typing import Annotated, Any, Final
 
 from redrive.api.authorization import Caller, DeliveryId
 from redrive.api.requests import says
-from redrive.api.responses import Listed
+from redrive.api.responses import PageResponse
 from redrive.api.route import serve
-from redrive.api.routes.pagination import After, Limit, Reason, Which, common, with_filters
+from redrive.api.routes.pagination import After, FilterParams, Limit, Reason, common, with_filters
 from redrive.api.routes.work import Base64
 from redrive.domain.delivery import DeadLetterState
 from redrive.domain.recovery import MAX_GENERATIONS
 from redrive.errors import Conflict, InvalidInput
-from redrive.ledger.queries.criteria import PARAMETERS, DeadFilter
-from redrive.ledger.records import DeadCount, DeadLetterView, ErrorGroup
+from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
+from redrive.ledger.records import DeadLetterCount, DeadLetterView, ErrorGroup
 from redrive.operations.operator_api import Operations
-from redrive.recovery.dead_letters import Letters, Seen
+from redrive.recovery.dead_letters import DeadLetters, DiscardPreview
 from redrive.recovery.preview import Selection
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-@with_filters(DeadFilter)
-class DeadOnes(Which):
+@with_filters(DeadLetterFilter)
+class DeadLetterFilterParams(FilterParams):
     """Filters for dead letters."""
 
     deliveries: Annotated[tuple[DeliveryId, ...], says("Delivery IDs to select.", minItems=1, maxItems=1000)] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class DeadWanted(DeadOnes):
+class DeadLetterQuery(DeadLetterFilterParams):
     """Filters and pagination for listing dead letters."""
 
     state: Annotated[DeadLetterState, says("Filter by dead letter state.")] = DeadLetterState.OPEN
@@ -39,30 +39,34 @@ class DeadWanted(DeadOnes):
     limit: Limit = 50
 
 
-def dead_filter(caller: Caller, given: DeadOnes, state: DeadLetterState = DeadLetterState.OPEN) -> DeadFilter:
+def dead_filter(
+    caller: Caller, given: DeadLetterFilterParams, state: DeadLetterState = DeadLetterState.OPEN
+) -> DeadLetterFilter:
     """Build a dead letter filter from request parameters."""
-    return DeadFilter(**common(caller, given), state=state, deliveries=given.deliveries or None)
+    return DeadLetterFilter(**common(caller, given), state=state, deliveries=given.deliveries or None)
 
 
-def list_dead_letters(caller: Caller, given: DeadWanted) -> Listed[DeadLetterView]:
+def list_dead_letters(caller: Caller, given: DeadLetterQuery) -> PageResponse[DeadLetterView]:
     """List dead letters, newest first."""
     operations, chosen = caller.app.operations, dead_filter(caller, given, given.state)
-    page = operations.dead(chosen, after=operations.begins(given.after), limit=given.limit, actor=caller.actor)
-    return Listed(page.items, operations.cursor(page.next))
+    page = operations.dead_letters(
+        chosen, after=operations.decode_cursor(given.after), limit=given.limit, actor=caller.actor
+    )
+    return PageResponse(page.items, operations.cursor(page.next))
 
 
-def count_dead_letters(caller: Caller, given: DeadOnes) -> Listed[DeadCount]:
+def count_dead_letters(caller: Caller, given: DeadLetterFilterParams) -> PageResponse[DeadLetterCount]:
     """Count open dead letters by destination, cause and category, the most frequent first."""
-    return Listed(caller.app.operations.dead_counts(dead_filter(caller, given), actor=caller.actor))
+    return PageResponse(caller.app.operations.dead_letter_counts(dead_filter(caller, given), actor=caller.actor))
 
 
-def group_dead_letters(caller: Caller, given: DeadOnes) -> Listed[ErrorGroup]:
+def group_dead_letters(caller: Caller, given: DeadLetterFilterParams) -> PageResponse[ErrorGroup]:
     """Group open dead letters by handler, exception class and location, the most frequent first."""
-    return Listed(caller.app.operations.dead_errors(dead_filter(caller, given), actor=caller.actor))
+    return PageResponse(caller.app.operations.dead_letter_errors(dead_filter(caller, given), actor=caller.actor))
 
 
 def selection(
-    caller: Caller, given: DeadOnes, *, doubts_settled: bool = False, generations: int = MAX_GENERATIONS
+    caller: Caller, given: DeadLetterFilterParams, *, doubts_settled: bool = False, generations: int = MAX_GENERATIONS
 ) -> Selection:
     """Build a selection of dead letters from the request's delivery IDs or filters.
 
@@ -73,7 +77,7 @@ def selection(
     if given.deliveries:
         if said not in ([], ["tenant"]):
             raise InvalidInput("deliveries cannot be combined with filters other than tenant", param=said[-1])
-        return Selection(DeadFilter(given.tenant), given.deliveries, doubts_settled, generations)
+        return Selection(DeadLetterFilter(given.tenant), given.deliveries, doubts_settled, generations)
     if not said:
         raise InvalidInput(
             "a selection of dead letters is required", hint="set deliveries, or a filter such as destination"
@@ -82,7 +86,7 @@ def selection(
 
 
 @dataclass(frozen=True, slots=True)
-class Chosen:
+class DiscardPreviewResponse:
     """A preview of the dead letters that a discard would close."""
 
     count: int
@@ -92,29 +96,29 @@ class Chosen:
     tenants: Mapping[str, int] = field(default_factory=dict)
 
 
-def preview_discard(caller: Caller, given: DeadOnes) -> Chosen:
+def preview_discard(caller: Caller, given: DeadLetterFilterParams) -> DiscardPreviewResponse:
     """Count the dead letters that a discard would close, without changing anything."""
-    seen = caller.app.letters.look(selection(caller, given), actor=caller.actor)
-    return Chosen(seen.count, seen.digest, seen.needs_approval, seen.approver, seen.tenants)
+    seen = caller.app.dead_letters.preview(selection(caller, given), actor=caller.actor)
+    return DiscardPreviewResponse(seen.count, seen.digest, seen.needs_approval, seen.approver, seen.tenants)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class DiscardApproval(DeadOnes):
+class DiscardApproval(DeadLetterFilterParams):
     """A request to approve a discard."""
 
     reason: Reason
     digest: Annotated[str | None, says("The preview's digest. Returns 409 if the selection has changed.")] = None
 
 
-def approve_discard(caller: Caller, given: DiscardApproval) -> Chosen:
+def approve_discard(caller: Caller, given: DiscardApproval) -> DiscardPreviewResponse:
     """Allow a different user to discard exactly these dead letters."""
-    chosen, preview = selection(caller, given), None if given.digest is None else Seen(0, given.digest)
-    seen = caller.app.letters.approve_discard(chosen, reason=given.reason, actor=caller.actor, seen=preview)
-    return Chosen(seen.count, seen.digest, seen.needs_approval, seen.approver, seen.tenants)
+    chosen, preview = selection(caller, given), None if given.digest is None else DiscardPreview(0, given.digest)
+    seen = caller.app.dead_letters.approve_discard(chosen, reason=given.reason, actor=caller.actor, seen=preview)
+    return DiscardPreviewResponse(seen.count, seen.digest, seen.needs_approval, seen.approver, seen.tenants)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Discard(DeadOnes):
+class DiscardRequest(DeadLetterFilterParams):
     """A request to discard dead letters."""
 
     reason: Reason
@@ -123,25 +127,25 @@ class Discard(DeadOnes):
 
 
 @dataclass(frozen=True, slots=True)
-class Closed:
+class DiscardResponse:
     """The result of discarding dead letters."""
 
     closed: int
 
 
-def discard_dead_letters(caller: Caller, given: Discard) -> Closed:
+def discard_dead_letters(caller: Caller, given: DiscardRequest) -> DiscardResponse:
     """Close dead letters permanently, so that they cannot be replayed. Their history is kept."""
     chosen = selection(caller, given)
-    letters = caller.app.letters
-    seen = letters.look(chosen, actor=caller.actor)
+    letters = caller.app.dead_letters
+    seen = letters.preview(chosen, actor=caller.actor)
     if given.digest is not None and given.digest != seen.digest:
         raise Conflict("the selection has changed since the preview", param="digest", hint="request a new preview")
     closed = letters.discard(chosen, reason=given.reason, actor=caller.actor, applied=given.applied, seen=seen)
-    return Closed(closed)
+    return DiscardResponse(closed)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Correction:
+class CorrectionRequest:
     """A request to correct a dead letter's payload."""
 
     delivery: DeliveryId
@@ -154,30 +158,30 @@ class Correction:
 
 
 @dataclass(frozen=True, slots=True)
-class Corrected:
+class CorrectionResponse:
     """The result of correcting a dead letter."""
 
     delivery: str
 
 
-def correct_delivery(caller: Caller, given: Correction) -> Corrected:
+def correct_delivery(caller: Caller, given: CorrectionRequest) -> CorrectionResponse:
     """Close a dead letter and enqueue a new delivery, with a new ID and a corrected payload."""
-    made = caller.app.letters.correct(
+    made = caller.app.dead_letters.correct(
         given.delivery,
         given.payload if given.payload_base64 is None else given.payload_base64,
         reason=given.reason,
         actor=caller.actor,
         doubts_settled=given.doubts_settled,
     )
-    return Corrected(made)
+    return CorrectionResponse(made)
 
 
 ROUTES: Final = (
-    serve("GET", "/dead-letters", list_dead_letters, Operations.dead),
-    serve("GET", "/dead-letters/counts", count_dead_letters, Operations.dead_counts),
-    serve("GET", "/dead-letters/errors", group_dead_letters, Operations.dead_errors),
-    serve("POST", "/dead-letters/discard/preview", preview_discard, Letters.look),
-    serve("POST", "/dead-letters/discard/approve", approve_discard, Letters.approve_discard),
-    serve("POST", "/dead-letters/discard", discard_dead_letters, Letters.discard),
-    serve("POST", "/deliveries/{delivery}/correct", correct_delivery, Letters.correct),
+    serve("GET", "/dead-letters", list_dead_letters, Operations.dead_letters),
+    serve("GET", "/dead-letters/counts", count_dead_letters, Operations.dead_letter_counts),
+    serve("GET", "/dead-letters/errors", group_dead_letters, Operations.dead_letter_errors),
+    serve("POST", "/dead-letters/discard/preview", preview_discard, DeadLetters.preview),
+    serve("POST", "/dead-letters/discard/approve", approve_discard, DeadLetters.approve_discard),
+    serve("POST", "/dead-letters/discard", discard_dead_letters, DeadLetters.discard),
+    serve("POST", "/deliveries/{delivery}/correct", correct_delivery, DeadLetters.correct),
 )

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from redrive.api.authorization import Caller, DeliveryId
-from redrive.api.requests import Kind, one_of, says
-from redrive.api.responses import Listed
+from redrive.api.requests import FieldFormat, one_of, says
+from redrive.api.responses import PageResponse
 from redrive.api.route import serve
-from redrive.api.routes.pagination import After, Limit, Reason, Which, common
+from redrive.api.routes.pagination import After, FilterParams, Limit, Reason, common
 from redrive.domain.delivery import Disposition
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.records import DeliveryView
@@ -18,11 +18,11 @@ from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing
 
 _STATE: Final = one_of({one.label: one for one in Disposition})
-State = Annotated[Disposition, Kind(_STATE.schema, _STATE.read)]
+State = Annotated[Disposition, FieldFormat(_STATE.schema, _STATE.read)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Wanted(Which):
+class DeliveryQuery(FilterParams):
     """Filters and pagination for listing deliveries."""
 
     state: Annotated[tuple[State, ...], says("Filter by state. Repeat to match several states.")] = ()
@@ -33,16 +33,18 @@ class Wanted(Which):
     limit: Limit = 50
 
 
-def list_deliveries(caller: Caller, given: Wanted) -> Listed[DeliveryView]:
+def list_deliveries(caller: Caller, given: DeliveryQuery) -> PageResponse[DeliveryView]:
     """List deliveries, newest first."""
     filters = DeliveryFilter(**common(caller, given), dispositions=given.state or None, held=given.held)
     operations = caller.app.operations
-    page = operations.search(filters, after=operations.begins(given.after), limit=given.limit, actor=caller.actor)
-    return Listed(page.items, operations.cursor(page.next))
+    page = operations.search(
+        filters, after=operations.decode_cursor(given.after), limit=given.limit, actor=caller.actor
+    )
+    return PageResponse(page.items, operations.cursor(page.next))
 
 
 @dataclass(frozen=True, slots=True)
-class OneDelivery:
+class DeliveryRequest:
     """A request that identifies a delivery."""
 
     delivery: DeliveryId
@@ -56,27 +58,27 @@ class Payload:
     payload_base64: str
 
 
-def show_payload(caller: Caller, given: OneDelivery) -> Payload:
+def show_payload(caller: Caller, given: DeliveryRequest) -> Payload:
     """Get the exact bytes of a delivery's payload. Each read is recorded in the audit log."""
     content_type, body = caller.app.operations.payload(given.delivery, actor=caller.actor)
     return Payload(content_type, base64.b64encode(body).decode())
 
 
 @dataclass(frozen=True, slots=True)
-class Decision:
+class HoldRequest:
     """A request to hold or release a delivery."""
 
     delivery: DeliveryId
     reason: Reason
 
 
-def hold_delivery(caller: Caller, given: Decision) -> DeliveryView:
+def hold_delivery(caller: Caller, given: HoldRequest) -> DeliveryView:
     """Hold a waiting delivery until it is released. Time on hold counts toward its maximum age."""
     caller.app.operations.pausing.hold(given.delivery, reason=given.reason, actor=caller.actor)
     return caller.app.operations.show(given.delivery, actor=caller.actor)
 
 
-def release_delivery(caller: Caller, given: Decision) -> DeliveryView:
+def release_delivery(caller: Caller, given: HoldRequest) -> DeliveryView:
     """Remove an operator's hold from a delivery."""
     caller.app.operations.pausing.release(given.delivery, reason=given.reason, actor=caller.actor)
     return caller.app.operations.show(given.delivery, actor=caller.actor)

@@ -7,9 +7,9 @@ from typing import Annotated, Any, Final
 
 from redrive.api.authorization import Caller, DestinationName, DestinationOwner, Owner, Whose
 from redrive.api.requests import says
-from redrive.api.responses import Listed, Tagged
+from redrive.api.responses import PageResponse, TaggedResponse
 from redrive.api.route import serve
-from redrive.api.routes.pagination import Paged, Reason, WhyNot, check_match, page_of
+from redrive.api.routes.pagination import PageParams, Reason, WhyNot, check_match, page_of
 from redrive.api.routes.work import Time
 from redrive.api.settings import Settings, changed, in_settings
 from redrive.domain.etags import schema_etag
@@ -17,19 +17,19 @@ from redrive.domain.payload import canonical_json
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
 from redrive.webhooks.destinations import Destination, Destinations
-from redrive.webhooks.probe import Tried
+from redrive.webhooks.probe import ProbeResult
 from redrive.webhooks.settings import DestinationSettings
 
 
 @dataclass(frozen=True, slots=True)
-class DestinationQuery(Paged):
+class DestinationQuery(PageParams):
     """Filters and pagination for listing destinations."""
 
     tenant: Whose = None
     removed: Annotated[bool, says("List the removed destinations instead.")] = False
 
 
-def list_destinations(caller: Caller, given: DestinationQuery) -> Listed[Destination]:
+def list_destinations(caller: Caller, given: DestinationQuery) -> PageResponse[Destination]:
     """List destinations, sorted by tenant and name.
 
     A token restricted to some event types sees only their subscribers, with `receiver_duplicates` set to 0.
@@ -40,20 +40,20 @@ def list_destinations(caller: Caller, given: DestinationQuery) -> Listed[Destina
 
 
 @dataclass(frozen=True, slots=True)
-class OneDestination:
+class DestinationRequest:
     """A request that identifies a destination."""
 
     destination: DestinationName
     tenant: DestinationOwner
 
 
-def show_destination(caller: Caller, given: OneDestination) -> Tagged[Destination]:
+def show_destination(caller: Caller, given: DestinationRequest) -> TaggedResponse[Destination]:
     """Get a destination. The ETag header identifies its current settings."""
     return _tagged(caller.app.destinations.get(given.destination, tenant=given.tenant, actor=caller.actor))
 
 
-def _tagged(found: Destination) -> Tagged[Destination]:
-    return Tagged(found, found.etag)
+def _tagged(found: Destination) -> TaggedResponse[Destination]:
+    return TaggedResponse(found, found.etag)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,7 +66,7 @@ class NewDestination:
     reason: WhyNot = None
 
 
-def add_destination(caller: Caller, given: NewDestination) -> Tagged[Destination]:
+def add_destination(caller: Caller, given: NewDestination) -> TaggedResponse[Destination]:
     """Register a destination.
 
     Secrets and credentials are references such as `env:NAME` or `file:/path`, resolved on the server. Only an admin
@@ -81,14 +81,14 @@ def add_destination(caller: Caller, given: NewDestination) -> Tagged[Destination
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class DestinationChange(OneDestination):
+class DestinationChange(DestinationRequest):
     """A request to update a destination."""
 
     settings: Settings
     reason: WhyNot = None
 
 
-def change_destination(caller: Caller, given: DestinationChange) -> Tagged[Destination]:
+def change_destination(caller: Caller, given: DestinationChange) -> TaggedResponse[Destination]:
     """Update a destination's settings.
 
     Existing deliveries keep their original retry policy. Send If-Match to detect concurrent changes.
@@ -98,57 +98,57 @@ def change_destination(caller: Caller, given: DestinationChange) -> Tagged[Desti
     check_match(caller, stored.etag, "the destination")
     settings = changed(stored.settings, given.settings)
     with in_settings():
-        updated = registry.change(
+        updated = registry.update(
             stored.destination_id, settings, actor=caller.actor, reason=given.reason, current=stored.settings
         )
     return _tagged(updated)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class DestinationDecision(OneDestination):
+class DestinationActionRequest(DestinationRequest):
     """A request to test or enable a destination."""
 
     reason: WhyNot = None
 
 
-def test_destination(caller: Caller, given: DestinationDecision) -> Tried:
+def test_destination(caller: Caller, given: DestinationActionRequest) -> ProbeResult:
     """Send a signed `redrive.test` event to a destination immediately, without creating a delivery."""
     return caller.app.destinations.test(given.destination, tenant=given.tenant, actor=caller.actor, reason=given.reason)
 
 
 @dataclass(frozen=True, slots=True)
-class Switched:
+class DestinationToggleResponse:
     """The result of enabling or disabling a destination."""
 
     enabled: bool
     deliveries: int
 
 
-def enable_destination(caller: Caller, given: DestinationDecision) -> Switched:
+def enable_destination(caller: Caller, given: DestinationActionRequest) -> DestinationToggleResponse:
     """Enable a destination and resume the deliveries that were held while it was disabled."""
     count = caller.app.destinations.enable(
         given.destination, tenant=given.tenant, actor=caller.actor, reason=given.reason
     )
-    return Switched(True, count)
+    return DestinationToggleResponse(True, count)
 
 
 @dataclass(frozen=True, slots=True)
-class Disabling(OneDestination):
+class DisableRequest(DestinationRequest):
     """A request to disable a destination."""
 
     reason: Reason
 
 
-def disable_destination(caller: Caller, given: Disabling) -> Switched:
+def disable_destination(caller: Caller, given: DisableRequest) -> DestinationToggleResponse:
     """Disable a destination and hold its waiting deliveries. They use no attempts but can still expire."""
     count = caller.app.destinations.disable(
         given.destination, tenant=given.tenant, actor=caller.actor, reason=given.reason
     )
-    return Switched(False, count)
+    return DestinationToggleResponse(False, count)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Rotation(OneDestination):
+class RotateSecretRequest(DestinationRequest):
     """A request to rotate a signing secret."""
 
     secret: Annotated[str, says("Reference to the new secret: `env:NAME` or `file:/path`.")]
@@ -156,7 +156,7 @@ class Rotation(OneDestination):
     reason: WhyNot = None
 
 
-def rotate_secret(caller: Caller, given: Rotation) -> Tagged[Destination]:
+def rotate_secret(caller: Caller, given: RotateSecretRequest) -> TaggedResponse[Destination]:
     """Rotate a destination's signing secret. During the overlap, requests carry both old and new signatures."""
     with in_settings():
         updated = caller.app.destinations.rotate_secret(
@@ -182,7 +182,7 @@ class EventSchema:
     etag: str
 
 
-def list_schemas(caller: Caller, given: Paged) -> Listed[EventSchema]:
+def list_schemas(caller: Caller, given: PageParams) -> PageResponse[EventSchema]:
     """List the payload schemas of event types."""
     found = (_with_etag(name, schema) for name, schema in caller.app.destinations.schemas(actor=caller.actor).items())
     return page_of(found, given, lambda one: one.event_type)
@@ -220,7 +220,7 @@ def _set_schema(caller: Caller, event_type: str, schema: str | None, reason: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SchemaEnd:
+class RemoveSchemaRequest:
     """A request to remove an event type's schema."""
 
     event_type: str
@@ -228,23 +228,23 @@ class SchemaEnd:
 
 
 @dataclass(frozen=True, slots=True)
-class Unchecked:
+class RemoveSchemaResponse:
     """The event type whose schema was removed."""
 
     event_type: str
 
 
-def remove_schema(caller: Caller, given: SchemaEnd) -> Unchecked:
+def remove_schema(caller: Caller, given: RemoveSchemaRequest) -> RemoveSchemaResponse:
     """Remove an event type's payload schema."""
     _set_schema(caller, given.event_type, None, given.reason)
-    return Unchecked(given.event_type)
+    return RemoveSchemaResponse(given.event_type)
 
 
 ROUTES: Final = (
     serve("GET", "/destinations", list_destinations, Destinations.list),
     serve("POST", "/destinations", add_destination, Destinations.add),
     serve("GET", "/destinations/{destination}", show_destination, Destinations.get),
-    serve("PATCH", "/destinations/{destination}", change_destination, Destinations.change, edits=True),
+    serve("PATCH", "/destinations/{destination}", change_destination, Destinations.update, edits=True),
     serve("POST", "/destinations/{destination}/test", test_destination, Destinations.test),
     serve("POST", "/destinations/{destination}/rotate-secret", rotate_secret, Destinations.rotate_secret),
     serve("POST", "/destinations/{destination}/enable", enable_destination, Destinations.enable),

@@ -8,40 +8,40 @@ from typing import Annotated, Final
 from redrive.access import lookup
 from redrive.api.authorization import Caller, Whose
 from redrive.api.requests import says
-from redrive.api.responses import Listed
-from redrive.api.route import Row, serve
-from redrive.api.routes.pagination import After, Limit, Nothing, Past
+from redrive.api.responses import PageResponse
+from redrive.api.route import ApiRoute, serve
+from redrive.api.routes.pagination import After, EmptyRequest, Limit, Past
 from redrive.api.routes.work import Time
 from redrive.doctor.diagnosis import Diagnosis
 from redrive.doctor.ledger import examine_ledger
 from redrive.domain.actor import Role
 from redrive.domain.values import duration_us
 from redrive.insight.overview import Overview
-from redrive.insight.situation import Cause
+from redrive.insight.situation import OverallStatus
 from redrive.insight.why import Insight
 from redrive.ledger.records import Count, Record, TimelineEntry
 from redrive.ledger.tables.retention import RetentionRules, RetentionView
 from redrive.operations.audit import AuditFilter
-from redrive.operations.audit_descriptions import Change
+from redrive.operations.audit_descriptions import AuditChange
 from redrive.operations.history import History
 from redrive.operations.operator_api import Operations
 
 
 @dataclass(frozen=True, slots=True)
-class Kept(Record):
+class RetentionResponse(Record):
     """The settings and progress of ledger retention."""
 
     rules: RetentionRules | None
     progress: RetentionView
 
 
-def show_retention(caller: Caller, given: Nothing) -> Kept:
+def show_retention(caller: Caller, given: EmptyRequest) -> RetentionResponse:
     """Get the retention periods for finished deliveries and the progress of purging."""
-    return Kept(caller.app.retention, caller.app.operations.retention(actor=caller.actor))
+    return RetentionResponse(caller.app.retention, caller.app.operations.retention(actor=caller.actor))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Window:
+class OverviewQuery:
     """The tenant and time window of an overview."""
 
     tenant: Whose = None
@@ -64,17 +64,17 @@ class DestinationState(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Situation(Record):
+class OverviewResponse(Record):
     """A health overview for one tenant or all tenants."""
 
-    cause: Cause
+    cause: OverallStatus
     due: Count
     oldest_due_us: int | None
     running: Count
     destinations: tuple[DestinationState, ...]
 
 
-def show_overview(caller: Caller, given: Window) -> Situation:
+def show_overview(caller: Caller, given: OverviewQuery) -> OverviewResponse:
     """Get a health overview: the most serious problem, the backlog and the affected destinations."""
     tenant = lookup.only_tenant(caller.actor, given.tenant)
     found = Overview(caller.app.ledger).situation(duration_us(given.lately or "24h", "lately"), tenant=tenant)
@@ -92,11 +92,11 @@ def show_overview(caller: Caller, given: Window) -> Situation:
         )
         for one in found.standings
     )
-    return Situation(found.cause, found.due, found.oldest_due_us, found.running, tuple(states))
+    return OverviewResponse(found.cause, found.due, found.oldest_due_us, found.running, tuple(states))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Subject:
+class TimelineQuery:
     """A request for the timeline of an event, replay or destination."""
 
     subject: Annotated[str, says("Event, replay or destination ID (`evt_`, `rdr_`, `dst_`), or a destination name.")]
@@ -105,26 +105,26 @@ class Subject:
     )
 
 
-def show_history(caller: Caller, given: Subject) -> Listed[TimelineEntry]:
+def show_history(caller: Caller, given: TimelineQuery) -> PageResponse[TimelineEntry]:
     """Get the timeline of an event, destination or replay, oldest first."""
     history, subject, tenant = caller.app.history, given.subject, given.tenant
     actor = caller.actor if tenant == "default" else caller.actor.within(tenant)
     if subject.startswith("evt_"):
-        return Listed(history.event(subject, actor=actor))
+        return PageResponse(history.event(subject, actor=actor))
     if subject.startswith("rdr_"):
-        return Listed(history.redrive(subject, actor=actor))
+        return PageResponse(history.redrive(subject, actor=actor))
     destination_id = caller.app.destinations.get(subject, actor=actor).destination_id
-    entries = [*history.destination(destination_id, actor=actor), *history.deaths(destination_id, actor=actor)]
-    return Listed(sorted(entries, key=lambda entry: entry.at))
+    entries = [*history.destination(destination_id, actor=actor), *history.dead_letters(destination_id, actor=actor)]
+    return PageResponse(sorted(entries, key=lambda entry: entry.at))
 
 
-def examine(caller: Caller, given: Nothing) -> Diagnosis:
+def examine(caller: Caller, given: EmptyRequest) -> Diagnosis:
     """Check recent deliveries for retry loops, and report causes and suggested fixes."""
     return examine_ledger(caller.app.ledger)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Changes:
+class AuditQuery:
     """Filters and pagination for the audit log."""
 
     actor: Annotated[str | None, says("Filter by the user who performed the action.")] = None
@@ -138,18 +138,18 @@ class Changes:
     limit: Limit = 50
 
 
-def list_changes(caller: Caller, given: Changes) -> Listed[Change]:
+def list_changes(caller: Caller, given: AuditQuery) -> PageResponse[AuditChange]:
     """List audit log entries, newest first."""
     filters = AuditFilter(given.actor, given.action, given.target, given.text, given.source, given.since, given.until)
     page = caller.app.audit.list(filters, after=given.after, limit=given.limit, actor=caller.actor)
-    return Listed(page.items, page.next)
+    return PageResponse(page.items, page.next)
 
 
 ROUTES: Final = (
-    serve("GET", "/overview", show_overview, Insight.failing),
+    serve("GET", "/overview", show_overview, Insight.failing_destinations),
     serve("GET", "/retention", show_retention, Operations.retention),
     serve("GET", "/history", show_history, History.destination),
-    Row("GET", "/doctor", examine, Role.VIEWER),
+    ApiRoute("GET", "/doctor", examine, Role.VIEWER),
     # Closed to restricted callers even for their own objects, because entry numbers reveal other tenants' activity.
-    Row("GET", "/audit", list_changes, Role.VIEWER),
+    ApiRoute("GET", "/audit", list_changes, Role.VIEWER),
 )

@@ -8,13 +8,13 @@ from datetime import datetime
 from typing import Annotated, Any, Final, TypeVar
 
 from redrive.api.authorization import Caller, RedriveId, Whose
-from redrive.api.errors import Changed
-from redrive.api.requests import Kind, read_text, says
-from redrive.api.responses import Listed
+from redrive.api.errors import PreconditionFailed
+from redrive.api.requests import FieldFormat, read_text, says
+from redrive.api.responses import PageResponse
 from redrive.domain.instants import read_past
 from redrive.ledger.queries.criteria import (
     PARAMETERS,
-    DeadFilter,
+    DeadLetterFilter,
     DeliveryFilter,
     plain,
 )
@@ -22,7 +22,7 @@ from redrive.ledger.queries.criteria import (
 T = TypeVar("T")
 Past = Annotated[
     int | None,
-    Kind({"type": "string"}, lambda value, where, caller: _past(value, where, caller)),
+    FieldFormat({"type": "string"}, lambda value, where, caller: _past(value, where, caller)),
 ]
 Limit = Annotated[int, says("Maximum number of items to return.", minimum=1, maximum=1000)]
 After = Annotated[str | None, says("Pagination cursor: the `next` value of the previous page.")]
@@ -35,36 +35,39 @@ def _past(value: Any, where: str, caller: Caller) -> int | None:
 
 
 @dataclass(frozen=True, slots=True)
-class Nothing:
+class EmptyRequest:
     """A request without parameters."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Paged:
+class PageParams:
     """Pagination parameters."""
 
     after: After = None
     limit: Limit = 50
 
 
-def page_of(found: Iterable[T], given: Paged, order: Callable[[T], str]) -> Listed[T]:
+def page_of(found: Iterable[T], given: PageParams, order: Callable[[T], str]) -> PageResponse[T]:
     """Paginate a small collection in memory.
 
     ``order`` returns a unique sort key. The last item's key is the cursor, which stays valid if that item is deleted.
     """
     rest = sorted((one for one in found if given.after is None or order(one) > given.after), key=order)
     more = len(rest) > given.limit
-    return Listed(rest[: given.limit], order(rest[given.limit - 1]) if more else None)
+    return PageResponse(rest[: given.limit], order(rest[given.limit - 1]) if more else None)
 
 
 def check_match(caller: Caller, etag: str | None, what: str) -> None:
-    """Raise :class:`Changed` if ``etag`` does not satisfy If-Match. None means that the resource does not exist."""
+    """Raise :class:`PreconditionFailed` if ``etag`` does not satisfy If-Match.
+
+    None means that the resource does not exist.
+    """
     if caller.if_match is None:
         return
     # A compressing proxy marks ETags as weak. They still identify the same version of the resource.
     wanted = {tag.strip().removeprefix("W/") for tag in caller.if_match.split(",")}
     if etag is None or not wanted & {"*", etag}:
-        raise Changed(
+        raise PreconditionFailed(
             f"{what} has changed and does not match If-Match",
             param="if-match",
             hint="fetch the current version and try again",
@@ -82,7 +85,7 @@ class TenantFilter:
     tenant: Whose = None
 
 
-def with_filters(of: type[DeliveryFilter | DeadFilter]) -> Callable[[type[T]], type[T]]:
+def with_filters(of: type[DeliveryFilter | DeadLetterFilter]) -> Callable[[type[T]], type[T]]:
     """Return a decorator that adds a field for each shared filter parameter. Place it below ``@dataclass``."""
 
     def decorate(request: type[T]) -> type[T]:
@@ -101,11 +104,11 @@ def with_filters(of: type[DeliveryFilter | DeadFilter]) -> Callable[[type[T]], t
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 @with_filters(DeliveryFilter)
-class Which(TenantFilter):
+class FilterParams(TenantFilter):
     """Base of requests that filter deliveries or dead letters."""
 
 
-def common(caller: Caller, given: Which) -> dict[str, Any]:
+def common(caller: Caller, given: FilterParams) -> dict[str, Any]:
     """Return the filter arguments shared by deliveries and dead letters."""
     values = {parameter.field: plain(getattr(given, parameter.name)) for parameter in PARAMETERS}
     if name := values["destination"]:

@@ -6,25 +6,25 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from redrive.api.authorization import Caller, RedriveId
-from redrive.api.requests import Kind, read_text, says
-from redrive.api.responses import Listed, Tagged
+from redrive.api.requests import FieldFormat, read_text, says
+from redrive.api.responses import PageResponse, TaggedResponse
 from redrive.api.route import serve
-from redrive.api.routes.dead_letters import DeadOnes, selection
-from redrive.api.routes.pagination import After, Limit, Nothing, Reason, check_match
+from redrive.api.routes.dead_letters import DeadLetterFilterParams, selection
+from redrive.api.routes.pagination import After, EmptyRequest, Limit, Reason, check_match
 from redrive.domain.etags import threshold_etag
 from redrive.domain.gates import Rate
 from redrive.domain.recovery import ATTEMPTS, MAX_GENERATIONS
-from redrive.domain.recovery_rules import Ceiling, RecoveryRules
+from redrive.domain.recovery_rules import RecoveryRules, ReplayLimit
 from redrive.domain.release import CANARY, HALT_PERCENT
 from redrive.errors import Conflict, Forbidden
 from redrive.ledger.tables.redrives import RedriveView
-from redrive.recovery.plans import RATE, Item, Pacing, Plans
-from redrive.recovery.preview import Selection, Survey
+from redrive.recovery.plans import RATE, Pacing, Plans, ReplayItem
+from redrive.recovery.preview import PlanPreview, Selection
 from redrive.recovery.resend import Resend
 
 Pace = Annotated[
     Rate,
-    Kind({"type": "string"}, lambda value, where, caller: Rate.parse(read_text(value, where, caller))),
+    FieldFormat({"type": "string"}, lambda value, where, caller: Rate.parse(read_text(value, where, caller))),
     says("Replay rate, such as `10/s` or `100/min`."),
 ]
 Canary = Annotated[
@@ -44,7 +44,7 @@ Attended = Annotated[
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Look(DeadOnes):
+class ReplaySelectionParams(DeadLetterFilterParams):
     """The selection for a replay."""
 
     doubts_settled: Annotated[
@@ -56,20 +56,20 @@ class Look(DeadOnes):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ReplayPreview(Look):
+class ReplayPreview(ReplaySelectionParams):
     """A request to preview a replay."""
 
     unpaused: Unpaused = False
 
 
-def preview_redrive(caller: Caller, given: ReplayPreview) -> Survey:
+def preview_redrive(caller: Caller, given: ReplayPreview) -> PlanPreview:
     """Preview which dead letters a replay would include and exclude, without changing anything."""
     chosen = selection(caller, given, doubts_settled=given.doubts_settled, generations=given.generations)
-    return caller.app.plans.look(chosen, actor=caller.actor, unpaused=given.unpaused)
+    return caller.app.plans.preview(chosen, actor=caller.actor, unpaused=given.unpaused)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class NewRedrive(Look):
+class NewRedrive(ReplaySelectionParams):
     """A request to create a replay plan."""
 
     reason: Annotated[Reason, says("Description of the fix, for the audit log.", minLength=1, maxLength=4000)]
@@ -82,9 +82,9 @@ class NewRedrive(Look):
     attended: Attended = False
 
 
-def previewed(caller: Caller, chosen: Selection | Resend, digest: str | None) -> Survey:
+def previewed(caller: Caller, chosen: Selection | Resend, digest: str | None) -> PlanPreview:
     """Preview a selection again. Raise :class:`Conflict` if it no longer has the digest that the caller saw."""
-    found = caller.app.plans.look(chosen, actor=caller.actor)
+    found = caller.app.plans.preview(chosen, actor=caller.actor)
     if digest is not None and digest != found.digest:
         raise Conflict("the selection has changed since the preview", param="digest", hint="request a new preview")
     return found
@@ -109,7 +109,7 @@ def plan_redrive(caller: Caller, given: NewRedrive) -> RedriveView:
 
 
 @dataclass(frozen=True, slots=True)
-class Redrives:
+class ReplayQuery:
     """Pagination for listing replays."""
 
     after: Annotated[RedriveId | None, says("Pagination cursor: the `next` value of the previous page.")] = None
@@ -120,16 +120,18 @@ class Redrives:
     limit: Limit = 50
 
 
-def list_redrives(caller: Caller, given: Redrives) -> Listed[RedriveView]:
+def list_redrives(caller: Caller, given: ReplayQuery) -> PageResponse[RedriveView]:
     """List replays, newest first."""
-    if given.before is not None and not caller.actor.sees_all:  # the numbers would reveal other tenants' activity
+    if (
+        given.before is not None and not caller.actor.is_unrestricted
+    ):  # the numbers would reveal other tenants' activity
         raise Forbidden("before requires an unrestricted token", param="before", hint="paginate with after")
     views = caller.app.plans.list(before=given.before, after=given.after, limit=given.limit, actor=caller.actor)
-    return Listed(views, views[-1].id if len(views) == given.limit else None)
+    return PageResponse(views, views[-1].id if len(views) == given.limit else None)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RedriveItems:
+class ReplayItemQuery:
     """Pagination for a replay's deliveries."""
 
     redrive: RedriveId
@@ -137,10 +139,10 @@ class RedriveItems:
     limit: Limit = 50
 
 
-def list_redrive_items(caller: Caller, given: RedriveItems) -> Listed[Item]:
+def list_redrive_items(caller: Caller, given: ReplayItemQuery) -> PageResponse[ReplayItem]:
     """List a replay's deliveries with their outcomes, oldest first."""
     found, following = caller.app.plans.items(given.redrive, actor=caller.actor, after=given.after, limit=given.limit)
-    return Listed(found, following)
+    return PageResponse(found, following)
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,16 +153,16 @@ class ApprovalRule:
     approve_discard_over: int | None
     proof_for: tuple[str, ...]
     good_for_us: int
-    operator: Ceiling
-    approver: Ceiling
+    operator: ReplayLimit
+    approver: ReplayLimit
 
 
-def show_approval_rule(caller: Caller, given: Nothing) -> Tagged[ApprovalRule]:
+def show_approval_rule(caller: Caller, given: EmptyRequest) -> TaggedResponse[ApprovalRule]:
     """Get the approval thresholds and limits for replays. The ETag header identifies the value of `approve_over`."""
     return _tagged(caller.app.plans.rules(actor=caller.actor))
 
 
-def _tagged(rules: RecoveryRules) -> Tagged[ApprovalRule]:
+def _tagged(rules: RecoveryRules) -> TaggedResponse[ApprovalRule]:
     over = rules.approve_over
     others = (
         rules.approve_discard_over,
@@ -169,7 +171,7 @@ def _tagged(rules: RecoveryRules) -> Tagged[ApprovalRule]:
         rules.operator,
         rules.approver,
     )
-    return Tagged(ApprovalRule(over, *others), threshold_etag(over))
+    return TaggedResponse(ApprovalRule(over, *others), threshold_etag(over))
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,7 +188,7 @@ class NewApprovalRule:
     reason: Reason
 
 
-def set_approval_rule(caller: Caller, given: NewApprovalRule) -> Tagged[ApprovalRule]:
+def set_approval_rule(caller: Caller, given: NewApprovalRule) -> TaggedResponse[ApprovalRule]:
     """Set the approval threshold for replay plans.
 
     The threshold applies to all users and overrides their configuration. Send If-Match to detect concurrent changes.
@@ -196,15 +198,15 @@ def set_approval_rule(caller: Caller, given: NewApprovalRule) -> Tagged[Approval
         seen = caller.app.plans.rules(actor=caller.actor)
         check_match(caller, _tagged(seen).etag, "the approval threshold")
     rules = RecoveryRules.parse({"approve_over": int(over) if over.isdecimal() else over})
-    caller.app.plans.approve_over(rules.approve_over, reason=given.reason, actor=caller.actor, seen=seen)
-    return show_approval_rule(caller, Nothing())
+    caller.app.plans.set_approval_threshold(rules.approve_over, reason=given.reason, actor=caller.actor, seen=seen)
+    return show_approval_rule(caller, EmptyRequest())
 
 
 ROUTES: Final = (
-    serve("POST", "/redrives/preview", preview_redrive, Plans.look),
+    serve("POST", "/redrives/preview", preview_redrive, Plans.preview),
     serve("POST", "/redrives", plan_redrive, Plans.create),
     serve("GET", "/redrives", list_redrives, Plans.list),
     serve("GET", "/redrives/rules", show_approval_rule, Plans.rules),
-    serve("POST", "/redrives/rules", set_approval_rule, Plans.approve_over, edits=True),
+    serve("POST", "/redrives/rules", set_approval_rule, Plans.set_approval_threshold, edits=True),
     serve("GET", "/redrives/{redrive}/items", list_redrive_items, Plans.items),
 )

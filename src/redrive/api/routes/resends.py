@@ -14,7 +14,7 @@ from redrive.domain.recovery import ATTEMPTS
 from redrive.domain.release import CANARY, HALT_PERCENT
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.recovery.plans import RATE, Pacing, Plans
-from redrive.recovery.preview import Survey
+from redrive.recovery.preview import PlanPreview
 from redrive.recovery.resend import FILTERS, OVERRIDES, Resend
 
 
@@ -52,10 +52,10 @@ class ResendPreview(ResendSelection):
     unpaused: Unpaused = False
 
 
-def preview_resend(caller: Caller, given: ResendPreview) -> Survey:
+def preview_resend(caller: Caller, given: ResendPreview) -> PlanPreview:
     """Preview a resend or backfill without changing anything. Each group's `category` is an event type."""
     chosen = _selection(caller, given)
-    return caller.app.plans.look(chosen, actor=caller.actor, unpaused=given.unpaused)
+    return caller.app.plans.preview(chosen, actor=caller.actor, unpaused=given.unpaused)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -88,6 +88,6 @@ def plan_resend(caller: Caller, given: NewResend) -> RedriveView:
 
 
 ROUTES: Final = (
-    serve("POST", "/resends/preview", preview_resend, Plans.look),
+    serve("POST", "/resends/preview", preview_resend, Plans.preview),
     serve("POST", "/resends", plan_resend, Plans.create),
 )

@@ -9,18 +9,18 @@ from typing import Annotated, Final
 
 from redrive.api.authorization import Caller
 from redrive.api.requests import says
-from redrive.api.responses import Listed
+from redrive.api.responses import PageResponse
 from redrive.api.route import serve
-from redrive.api.routes.pagination import Limit, Paged
+from redrive.api.routes.pagination import Limit, PageParams
 from redrive.cleanup.report import SweepView, TenantView
-from redrive.cleanup.sweeps import Due, Sweeps
+from redrive.cleanup.sweeps import Sweeps, TenantBacklog
 from redrive.domain.values import utc_us
 from redrive.ledger.times import iso
 from redrive.scheduling.schedules import OccurrenceView, Schedules
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Occurrences:
+class OccurrenceQuery:
     """Filters and pagination for a schedule's history."""
 
     schedule: str
@@ -29,29 +29,29 @@ class Occurrences:
     limit: Limit = 20
 
 
-def list_schedule_runs(caller: Caller, given: Occurrences) -> Listed[OccurrenceView]:
+def list_schedule_runs(caller: Caller, given: OccurrenceQuery) -> PageResponse[OccurrenceView]:
     """List a schedule's due times, newest first, each with its run or the reason it was skipped."""
     before = None if given.after is None else utc_us(given.after)
     found = caller.app.schedules.history(
         given.schedule, decision=given.decision, limit=given.limit, before=before, actor=caller.actor
     )
-    return Listed(found, iso(found[-1].due_at) if len(found) == given.limit else None)
+    return PageResponse(found, iso(found[-1].due_at) if len(found) == given.limit else None)
 
 
 # Sweeps
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SweepQuery(Paged):
+class SweepQuery(PageParams):
     """Filters and pagination for listing sweeps."""
 
     policy: Annotated[str | None, says("Filter by cleanup policy name.")] = None
 
 
-def list_sweeps(caller: Caller, given: SweepQuery) -> Listed[SweepView]:
+def list_sweeps(caller: Caller, given: SweepQuery) -> PageResponse[SweepView]:
     """List cleanup sweeps, newest first."""
     found = caller.app.sweeps.latest(given.policy, given.limit, after=given.after, actor=caller.actor)
-    return Listed(found, found[-1].id if len(found) == given.limit else None)
+    return PageResponse(found, found[-1].id if len(found) == given.limit else None)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -64,10 +64,10 @@ class SweepPlan:
     limit: Annotated[int, says("Maximum number of tenants to return.", minimum=1, maximum=1000)] = 1000
 
 
-def preview_sweep(caller: Caller, given: SweepPlan) -> Listed[Due]:
+def preview_sweep(caller: Caller, given: SweepPlan) -> PageResponse[TenantBacklog]:
     """Count each tenant's expired rows and those under a legal hold, without deleting anything."""
     found = list(islice(caller.app.sweeps.plan(given.policy, given.at, given.after, actor=caller.actor), given.limit))
-    return Listed(found, found[-1].tenant if len(found) == given.limit else None)
+    return PageResponse(found, found[-1].tenant if len(found) == given.limit else None)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,10 +79,10 @@ class SweepTenants:
     limit: Limit = 50
 
 
-def list_sweep_tenants(caller: Caller, given: SweepTenants) -> Listed[TenantView]:
+def list_sweep_tenants(caller: Caller, given: SweepTenants) -> PageResponse[TenantView]:
     """List a sweep's results by tenant."""
     found = list(islice(caller.app.sweeps.tenants(given.sweep, given.after, actor=caller.actor), given.limit))
-    return Listed(found, found[-1].tenant if len(found) == given.limit else None)
+    return PageResponse(found, found[-1].tenant if len(found) == given.limit else None)
 
 
 ROUTES: Final = (

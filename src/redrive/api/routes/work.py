@@ -10,9 +10,9 @@ from typing import Annotated, Any, Final, TypeVar, cast
 
 from redrive.api.authorization import Caller, EventType, Owner, Towards
 from redrive.api.errors import once
-from redrive.api.requests import Kind, says
-from redrive.api.responses import Listed
-from redrive.api.route import Row
+from redrive.api.requests import FieldFormat, says
+from redrive.api.responses import PageResponse
+from redrive.api.route import ApiRoute
 from redrive.domain.actor import Role
 from redrive.domain.handlers import SWEEPS
 from redrive.domain.identity import UNIQUE, Key, Unique
@@ -28,7 +28,7 @@ from redrive.webhooks.publish import prepare as prepare_event
 
 T = TypeVar("T")
 MOST: Final = 500
-_KEY: Final = Kind(
+_KEY: Final = FieldFormat(
     {
         # Client generators need one type per alternative, and "items" on every array.
         "oneOf": [
@@ -52,7 +52,7 @@ JsonKey = Annotated[
 ]
 Time = Annotated[
     str | None,
-    Kind({"type": "string"}, lambda value, where, caller: _time(value, where)),
+    FieldFormat({"type": "string"}, lambda value, where, caller: _time(value, where)),
     says("Duration, such as `15m`, `1h30m` or `2d`."),
 ]
 
@@ -73,7 +73,7 @@ def decoded(payload_base64: str, param: str = "payload_base64") -> bytes:
 
 Base64 = Annotated[
     bytes | None,
-    Kind({"type": "string"}, lambda value, where, caller: None if value is None else decoded(value, where)),
+    FieldFormat({"type": "string"}, lambda value, where, caller: None if value is None else decoded(value, where)),
 ]
 """A binary payload. It is limited by ``max_payload`` instead of the maximum length of a string parameter."""
 
@@ -109,7 +109,7 @@ class PublishedEvent:
     deliveries: Sequence[str]
 
 
-async def publish_events(caller: Caller, given: NewEvents) -> Listed[PublishedEvent]:
+async def publish_events(caller: Caller, given: NewEvents) -> PageResponse[PublishedEvent]:
     """Publish events.
 
     Publishing is idempotent: repeating an event ID returns the original result. If the payload differs, the API returns
@@ -121,7 +121,7 @@ async def publish_events(caller: Caller, given: NewEvents) -> Listed[PublishedEv
             made = await caller.app.publish_many_async(events)
     except InvalidInput as exc:
         raise _with_index(exc, events, "events", lambda one: prepare_event(one, caller.app.max_payload_bytes)) from None
-    return Listed([PublishedEvent(one.event_id, one.created, one.deliveries) for one in made])
+    return PageResponse([PublishedEvent(one.event_id, one.created, one.deliveries) for one in made])
 
 
 def _event(given: NewEvent) -> Event:
@@ -212,7 +212,7 @@ class EnqueuedJob:
     replaced: str | None = None
 
 
-async def enqueue_jobs(caller: Caller, given: NewJobs) -> Listed[EnqueuedJob]:
+async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJob]:
     """Enqueue jobs.
 
     Enqueuing is idempotent: repeating a key returns the original delivery. If the payload differs, the API returns 409
@@ -249,7 +249,7 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> Listed[EnqueuedJob]:
             return prepare_job(one, app.job_handlers.get(one.handler), unknown, most, lambda: caller.now)
 
         raise _with_index(exc, jobs, "jobs", check) from None
-    return Listed([EnqueuedJob(one.delivery_id, one.created, one.state, one.replaced) for one in made])
+    return PageResponse([EnqueuedJob(one.delivery_id, one.created, one.state, one.replaced) for one in made])
 
 
 # Shared helpers
@@ -279,6 +279,6 @@ def _with_index(exc: InvalidInput, given: Sequence[T], name: str, check: Callabl
 
 
 ROUTES: Final = (
-    Row("POST", "/events", publish_events, Role.OPERATOR, by_events=True),
-    Row("POST", "/jobs", enqueue_jobs, Role.OPERATOR, by_tenants=True),
+    ApiRoute("POST", "/events", publish_events, Role.OPERATOR, by_events=True),
+    ApiRoute("POST", "/jobs", enqueue_jobs, Role.OPERATOR, by_tenants=True),
 )

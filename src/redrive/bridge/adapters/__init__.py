@@ -10,6 +10,13 @@ from redrive.bridge.settings import KINDS, QueueSettings
 from redrive.errors import ConfigError
 from redrive.process import fork
 
+_ADAPTERS = {
+    "bullmq": "BullMqAdapter",
+    "rabbitmq": "RabbitMqAdapter",
+    "redis-stream": "RedisStreamAdapter",
+    "sqs": "SqsAdapter",
+}
+
 
 def open_broker(settings: QueueSettings) -> Broker:
     """Return an unconnected adapter. Raises :class:`ConfigError` if the extra is missing or the URL is unusable."""
@@ -27,5 +34,5 @@ def open_broker(settings: QueueSettings) -> Broker:
         ) from None
     if settings.ca_file or settings.cert_file:
         settings.tls_context()
-    broker: Broker = module.Adapter(settings)
+    broker: Broker = getattr(module, _ADAPTERS[settings.kind])(settings)
     return broker

@@ -15,7 +15,7 @@ import pika
 from pika.adapters.asyncio_connection import AsyncioConnection
 from pika.exceptions import AMQPError, ChannelClosedByBroker, StreamLostError
 
-from redrive.bridge.adapters.failures import INVALID, Failures
+from redrive.bridge.adapters.failures import INVALID, BrokerErrorFactory
 from redrive.bridge.broker import BrokerError, QueueMissing
 from redrive.bridge.message import ID_HEADER
 from redrive.bridge.settings import QueueSettings
@@ -57,18 +57,18 @@ def _parameters(settings: QueueSettings) -> pika.URLParameters:
     return parameters
 
 
-class Connection:
+class AmqpConnection:
     """A connection that opens on demand. It rereads the URL each time, so credentials can be rotated."""
 
     def __init__(self, settings: QueueSettings) -> None:
         _parameters(settings)
         self.settings = settings
-        self.failures = Failures(settings.name)
+        self.failures = BrokerErrorFactory(settings.name)
         self._raw: Any = None
         self._opened: asyncio.Future[BaseException | None]
         self._closed: asyncio.Future[None]
 
-    async def channel(self, subject: str) -> Channel:
+    async def channel(self, subject: str) -> AmqpChannel:
         """Open a channel. ``subject`` names its queue or exchange in errors."""
         if self._raw is None or self._raw.is_closed or self._raw.is_closing:
             self._connect()
@@ -80,12 +80,12 @@ class Connection:
             elif "SSL" in text:
                 category = Category.TLS
             raise self.failures.error(category, type(error).__name__)
-        channel = Channel(self, raw, subject)
+        channel = AmqpChannel(self, raw, subject)
         await channel.reply()
         return channel
 
     @contextlib.asynccontextmanager
-    async def temporary(self, subject: str) -> AsyncIterator[Channel]:
+    async def temporary(self, subject: str) -> AsyncIterator[AmqpChannel]:
         """Open a channel for requests that may fail, since a failure closes the channel."""
         channel = await self.channel(subject)
         try:
@@ -129,10 +129,10 @@ class _Unconfirmed:
     returned: bool = False
 
 
-class Channel:
+class AmqpChannel:
     """A channel for one queue or exchange, with one request at a time. It is unusable once ``error`` is set."""
 
-    def __init__(self, connection: Connection, raw: Any, subject: str) -> None:
+    def __init__(self, connection: AmqpConnection, raw: Any, subject: str) -> None:
         self._settings, self._failures, self._subject = connection.settings, connection.failures, subject
         self._loop = asyncio.get_running_loop()
         self._reply: asyncio.Future[Any] = self._loop.create_future()

@@ -14,10 +14,10 @@ from typing import Any, Final
 import bullmq
 from redis.exceptions import RedisError
 
-from redrive.bridge.adapters.failures import Failures
+from redrive.bridge.adapters.failures import BrokerErrorFactory
 from redrive.bridge.adapters.redis_connection import create_client, persistence_hazards, translated
-from redrive.bridge.broker import BrokerError, Depth, Hazard, Outgoing, Received
-from redrive.bridge.message import Message
+from redrive.bridge.broker import BrokerError, Hazard, OutgoingMessage, QueueDepth, ReceivedMessage
+from redrive.bridge.message import QueueMessage
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.outcome import DELIVERED, NO_OP, Category, Outcome, OutcomeKind
 
@@ -26,12 +26,12 @@ _SKEW_MS: Final = 60_000
 _JOB_REMOVED: Final = Outcome(OutcomeKind.PERMANENT, Category.GONE)
 
 
-class Adapter:
+class BullMqAdapter:
     """Implements :class:`~redrive.bridge.broker.Broker`. Only failed jobs can be received, and they stay in Redis."""
 
     def __init__(self, settings: QueueSettings) -> None:
         self._settings = settings
-        self._failures = Failures(settings.name)
+        self._failures = BrokerErrorFactory(settings.name)
         self._client = create_client(settings, decode_responses=True)
         self._queue = bullmq.Queue(settings.queue, {"connection": self._client, "prefix": settings.prefix})
         self._key = self._queue.toKey
@@ -40,7 +40,7 @@ class Adapter:
         self._recent: set[tuple[str, float]] = set()
         self._unread: deque[str] = deque()
 
-    async def publish(self, batch: Sequence[Outgoing]) -> list[Outcome]:
+    async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
         try:
             await self._check_version()
         except BrokerError as error:
@@ -60,7 +60,7 @@ class Adapter:
                 hint="install 'bullmq<3', or open the queue with BullMQ 6",
             )
 
-    async def _add(self, batch: Sequence[Outgoing]) -> Outcome:
+    async def _add(self, batch: Sequence[OutgoingMessage]) -> Outcome:
         jobs = []
         for message, delivery_id, _ in batch:
             options = {**message.headers, "jobId": delivery_id}
@@ -94,7 +94,7 @@ class Adapter:
             return self._failures.outcome(error, written=written)
         return DELIVERED
 
-    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[Received]:
+    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[ReceivedMessage]:
         if not dead:
             raise BrokerError(f"queue {self._settings.name}: BullMQ queues cannot be consumed", Category.POLICY)
         with translated(self._failures):
@@ -103,8 +103,8 @@ class Adapter:
             await asyncio.sleep(wait_s)
             return await self._read_failed(limit)
 
-    async def _read_failed(self, limit: int) -> list[Received]:
-        batch: list[Received] = []
+    async def _read_failed(self, limit: int) -> list[ReceivedMessage]:
+        batch: list[ReceivedMessage] = []
         while not batch and (self._unread or await self._scan(limit)):
             pipeline = self._client.pipeline()
             for index in range(min(limit, len(self._unread))):
@@ -116,7 +116,9 @@ class Adapter:
                 if score is not None and created is not None:
                     times = {"timestamp": int(float(created)), "finished_on": int(float(finished or 0))}
                     origin = {"queue": self._settings.queue, "job_id": job_id, **times}
-                    batch.append(Received(Message((data or "{}").encode(), {"name": name}, origin=origin), job_id))
+                    batch.append(
+                        ReceivedMessage(QueueMessage((data or "{}").encode(), {"name": name}, origin=origin), job_id)
+                    )
         return batch
 
     async def _scan(self, limit: int) -> bool:
@@ -137,18 +139,18 @@ class Adapter:
         self._after = last
         return True
 
-    async def ack(self, batch: Sequence[Received]) -> None:
+    async def ack(self, batch: Sequence[ReceivedMessage]) -> None:
         """Leave the jobs in the failed set, where a replay retries them."""
 
-    async def reject(self, batch: Sequence[Received]) -> None:
+    async def reject(self, batch: Sequence[ReceivedMessage]) -> None:
         """Leave the jobs in the failed set, which is BullMQ's dead-letter queue."""
 
-    async def depth(self) -> Depth:
+    async def depth(self) -> QueueDepth:
         await self._check_version()
         with translated(self._failures):
             pipeline = self._client.pipeline().llen(self._key("wait")).llen(self._key("paused"))
             *waiting, failed = await pipeline.zcard(self._key("prioritized")).zcard(self._key("failed")).execute()
-        return Depth(sum(waiting), failed)
+        return QueueDepth(sum(waiting), failed)
 
     async def retry_window_s(self) -> float | None:
         return None

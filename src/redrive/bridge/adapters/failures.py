@@ -26,7 +26,7 @@ _AMBIGUOUS: Final = frozenset({Category.HTTP_5XX, Category.TIMEOUT_SENT, Categor
 _UNSENT: Final = {Category.TIMEOUT_SENT: Category.TIMEOUT_UNSENT, Category.CONNECTION_LOST: Category.CONNECT}
 
 
-class Failures:
+class BrokerErrorFactory:
     """Describes one queue's failures. A client's error text can contain credentials, so it is never included."""
 
     def __init__(self, name: str) -> None:

@@ -13,9 +13,17 @@ from weakref import WeakKeyDictionary
 from pika.data import LongLong
 from pika.exceptions import AMQPError
 
-from redrive.bridge.adapters.amqp import Channel, Connection
-from redrive.bridge.broker import BATCH_BYTES, BrokerError, Depth, Hazard, Outgoing, QueueMissing, Received
-from redrive.bridge.message import ID_HEADER, Message, Typed
+from redrive.bridge.adapters.amqp import AmqpChannel, AmqpConnection
+from redrive.bridge.broker import (
+    BATCH_BYTES,
+    BrokerError,
+    Hazard,
+    OutgoingMessage,
+    QueueDepth,
+    QueueMissing,
+    ReceivedMessage,
+)
+from redrive.bridge.message import ID_HEADER, QueueMessage, TypedHeader
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.origin import RETURN_EXCHANGE, Topology, locate
 from redrive.domain.outcome import DELIVERED, Outcome
@@ -35,21 +43,21 @@ _MAX_PREFETCH: Final = 2000
 _REJECT_AGAIN_S: Final = 5.0
 
 
-class Adapter:
+class RabbitMqAdapter:
     """Implements :class:`~redrive.bridge.broker.Broker`."""
 
     def __init__(self, settings: QueueSettings) -> None:
         self._settings = settings
-        self._connection = Connection(settings)
+        self._connection = AmqpConnection(settings)
         self._return_exchange = RETURN_EXCHANGE + settings.queue
-        self._channels: dict[tuple[str, bool], Channel] = {}
+        self._channels: dict[tuple[str, bool], AmqpChannel] = {}
         self._opening = asyncio.Lock()
-        self._unrejected: list[Received] = []
+        self._unrejected: list[ReceivedMessage] = []
         self._reject_at = 0.0
         self._unacked: WeakKeyDictionary[Any, set[int]] = WeakKeyDictionary()
         """The delivery tags that each channel has handed to the caller, until they are acknowledged."""
 
-    async def publish(self, batch: Sequence[Outgoing]) -> list[Outcome]:
+    async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
         routes = [self._route(item.message) for item in batch]
         outcomes: dict[int, Outcome] = {}
         for exchange in {exchange for exchange, _ in routes}:
@@ -63,7 +71,7 @@ class Adapter:
             outcomes.update(zip(messages, await self._send(exchange, list(messages.values())), strict=True))
         return [outcomes[index] for index in range(len(batch))]
 
-    def _route(self, message: Message) -> tuple[str, str]:
+    def _route(self, message: QueueMessage) -> tuple[str, str]:
         """Choose the exchange and routing key. A dead letter avoids its original exchange, which has other queues."""
         settings = self._settings
         if message.origin is None:
@@ -85,7 +93,7 @@ class Adapter:
         await channel.wait(confirms)
         return [confirm.result() for confirm in confirms]
 
-    async def _channel(self, subject: str, *, publishing: bool = False) -> Channel:
+    async def _channel(self, subject: str, *, publishing: bool = False) -> AmqpChannel:
         async with self._opening:
             channel = self._channels.get((subject, publishing))
             if channel is None or not channel.raw.is_open:
@@ -95,7 +103,7 @@ class Adapter:
                 self._channels[subject, publishing] = channel
             return channel
 
-    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[Received]:
+    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[ReceivedMessage]:
         if dead:
             batch = await self._get_dead(limit)
             if not batch and wait_s:
@@ -109,30 +117,30 @@ class Adapter:
         deliveries = await channel.consume(self._settings.queue, min(limit, _MAX_PREFETCH), wait_s)
         return [self._received(delivery, dead=False) for delivery in deliveries]
 
-    async def _get_dead(self, limit: int) -> list[Received]:
+    async def _get_dead(self, limit: int) -> list[ReceivedMessage]:
         """Fetch without prefetching, because a quorum queue drops a message that is put back too often."""
         queue = self._settings.dead_queue
         channel = await self._channel(queue)
-        batch: list[Received] = []
+        batch: list[ReceivedMessage] = []
         size = 0
         while len(batch) < limit and size < BATCH_BYTES and (delivery := await channel.call("basic_get", queue)):
             batch.append(self._received(delivery, dead=True))
             size += len(batch[-1].message.body)
         return batch
 
-    def _received(self, delivery: tuple[Any, ...], *, dead: bool) -> Received:
+    def _received(self, delivery: tuple[Any, ...], *, dead: bool) -> ReceivedMessage:
         channel, method, raw, body = delivery
         self._unacked.setdefault(channel, set()).add(method.delivery_tag)
         headers = _from_amqp(raw.headers or {})
         properties = {name: value for name in _PROPERTIES if (value := getattr(raw, name)) is not None}
-        message = Message(body, headers, None, properties)
+        message = QueueMessage(body, headers, None, properties)
         if dead:  # report only what the message records, because other queues may use the dead-letter queue
             origin = locate(message, Topology([self._settings.queue], shared=True))
             message = replace(message, origin={"queue": origin.queue, "routing_key": origin.routing_key})
         message_id = raw.message_id.hex() if isinstance(raw.message_id, bytes) else raw.message_id
-        return Received(message, message_id, method.redelivered, (channel, method.delivery_tag))
+        return ReceivedMessage(message, message_id, method.redelivered, (channel, method.delivery_tag))
 
-    async def ack(self, batch: Sequence[Received]) -> None:
+    async def ack(self, batch: Sequence[ReceivedMessage]) -> None:
         """Send one cumulative ack per channel, unless it would cover a message outside the batch."""
         for channel in {item.receipt[0] for item in batch}:
             tags = {item.receipt[1] for item in batch if item.receipt[0] is channel}
@@ -143,7 +151,7 @@ class Adapter:
                 for tag in [last] if cumulative else tags:
                     channel.basic_ack(tag, multiple=cumulative)
 
-    async def reject(self, batch: Sequence[Received]) -> None:
+    async def reject(self, batch: Sequence[ReceivedMessage]) -> None:
         """Publish to the dead-letter queue, then ack. ``basic.reject`` drops the message if the queue has no DLX."""
         if not (batch := [item for item in batch if item.receipt[0].is_open]):
             return
@@ -156,8 +164,8 @@ class Adapter:
                 self._unrejected.append(item)
         self._reject_at = time.monotonic() + _REJECT_AGAIN_S
 
-    async def depth(self) -> Depth:
-        return Depth(await self._count(self._settings.queue), await self._count(self._settings.dead))
+    async def depth(self) -> QueueDepth:
+        return QueueDepth(await self._count(self._settings.queue), await self._count(self._settings.dead))
 
     async def _count(self, queue: str | None) -> int | None:
         async with self._connection.temporary(queue or "") as channel:
@@ -223,7 +231,7 @@ class Adapter:
         await self._connection.close()
 
 
-def _properties(message: Message, added: Mapping[str, str]) -> dict[str, Any]:
+def _properties(message: QueueMessage, added: Mapping[str, str]) -> dict[str, Any]:
     """Return the properties to publish with. Every copy is persistent, since the ledger records it as delivered."""
     headers = {name: _to_amqp(value) for name, value in message.headers.items() if name not in _UNSENT_HEADERS}
     kept = {name: value for name, value in message.properties.items() if name not in _UNSENT_PROPERTIES}
@@ -235,7 +243,7 @@ def _from_amqp(value: Any) -> Any:
         return {name: _from_amqp(item) for name, item in value.items()}
     if isinstance(value, list):
         return [_from_amqp(item) for item in value]
-    return Typed("long", int(value)) if isinstance(value, LongLong) else value
+    return TypedHeader("long", int(value)) if isinstance(value, LongLong) else value
 
 
 def _to_amqp(value: Any) -> Any:
@@ -243,4 +251,4 @@ def _to_amqp(value: Any) -> Any:
         return {name: _to_amqp(item) for name, item in value.items()}
     if isinstance(value, list):
         return [_to_amqp(item) for item in value]
-    return LongLong(value.value) if isinstance(value, Typed) and isinstance(value.value, int) else value
+    return LongLong(value.value) if isinstance(value, TypedHeader) and isinstance(value.value, int) else value

@@ -13,7 +13,7 @@ from redis.asyncio import Redis
 from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
 
-from redrive.bridge.adapters.failures import Failures
+from redrive.bridge.adapters.failures import BrokerErrorFactory
 from redrive.bridge.broker import BrokerError, Hazard
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.outcome import Category
@@ -38,7 +38,7 @@ def create_client(settings: QueueSettings, **options: Any) -> Any:
     return client
 
 
-async def persistence_hazards(client: Any, failures: Failures) -> list[Hazard]:
+async def persistence_hazards(client: Any, failures: BrokerErrorFactory) -> list[Hazard]:
     """Report a server without an append-only file."""
     with translated(failures):
         try:
@@ -51,7 +51,7 @@ async def persistence_hazards(client: Any, failures: Failures) -> list[Hazard]:
     return [Hazard(problem, "set appendonly yes in the Redis configuration")]
 
 
-def translate(failures: Failures, error: Exception) -> BrokerError:
+def translate(failures: BrokerErrorFactory, error: Exception) -> BrokerError:
     """Convert a client exception, keeping only its class or Redis's error code."""
     code = type(error).__name__
     if isinstance(error, exceptions.AuthenticationError | exceptions.NoPermissionError):
@@ -67,7 +67,7 @@ def translate(failures: Failures, error: Exception) -> BrokerError:
 
 
 @contextlib.contextmanager
-def translated(failures: Failures) -> Iterator[None]:
+def translated(failures: BrokerErrorFactory) -> Iterator[None]:
     """Raise client exceptions as :class:`BrokerError`."""
     try:
         yield

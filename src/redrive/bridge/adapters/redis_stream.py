@@ -10,27 +10,27 @@ from typing import Any
 
 from redis.exceptions import RedisError, ResponseError
 
-from redrive.bridge.adapters.failures import Failures
+from redrive.bridge.adapters.failures import BrokerErrorFactory
 from redrive.bridge.adapters.redis_connection import create_client, persistence_hazards, translate, translated
-from redrive.bridge.broker import BrokerError, Depth, Hazard, Outgoing, Received, StartUndecided
+from redrive.bridge.broker import BrokerError, Hazard, OutgoingMessage, QueueDepth, ReceivedMessage, StartUndecided
 from redrive.bridge.limits import STREAM_BODY
-from redrive.bridge.message import ID_HEADER, ORIGIN_HEADER, Message
+from redrive.bridge.message import ID_HEADER, ORIGIN_HEADER, QueueMessage
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.outcome import DELIVERED, Outcome
 
 
-class Adapter:
+class RedisStreamAdapter:
     """Implements :class:`~redrive.bridge.broker.Broker`. Entries are never deleted, as other groups may need them."""
 
     def __init__(self, settings: QueueSettings) -> None:
         self._settings = settings
-        self._failures = Failures(settings.name)
+        self._failures = BrokerErrorFactory(settings.name)
         self._client = create_client(settings)
         self._consumer = f"redrive-{secrets.token_hex(8)}"
         self._reclaim_from: dict[str, bytes] = {}
         self._last_read: dict[str, bytes] = {}
 
-    async def publish(self, batch: Sequence[Outgoing]) -> list[Outcome]:
+    async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
         entries = [{**item.message.headers, STREAM_BODY: item.message.body, ID_HEADER: item.id} for item in batch]
         return await self._add(self._settings.queue, entries)
 
@@ -52,7 +52,7 @@ class Adapter:
             for reply in replies
         ]
 
-    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[Received]:
+    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[ReceivedMessage]:
         stream = self._settings.dead_queue if dead else self._settings.queue
         with translated(self._failures):
             try:
@@ -63,7 +63,7 @@ class Adapter:
             await self._create_group(stream)
             return await self._read(stream, limit, wait_s)
 
-    async def _read(self, stream: str, limit: int, wait_s: float) -> list[Received]:
+    async def _read(self, stream: str, limit: int, wait_s: float) -> list[ReceivedMessage]:
         """Take over entries that a consumer left unacknowledged, or else read new ones."""
         settings, start = self._settings, self._reclaim_from.get(stream, b"0-0")
         self._reclaim_from[stream], abandoned, *_ = await self._client.xautoclaim(
@@ -76,7 +76,7 @@ class Adapter:
         self._last_read.update((stream, entries[-1][0]) for _, entries in reply if entries)
         return [_received(stream, entry_id, fields, False) for _, entries in reply for entry_id, fields in entries]
 
-    async def ack(self, batch: Sequence[Received]) -> None:
+    async def ack(self, batch: Sequence[ReceivedMessage]) -> None:
         try:
             with translated(self._failures):
                 for stream in {item.receipt[0] for item in batch}:
@@ -85,13 +85,13 @@ class Adapter:
         except BrokerError as error:
             self._failures.log(error)
 
-    async def reject(self, batch: Sequence[Received]) -> None:
+    async def reject(self, batch: Sequence[ReceivedMessage]) -> None:
         if batch:
             origin = {ORIGIN_HEADER.encode(): self._settings.queue}
             outcomes = await self._add(self._settings.dead_queue, [item.receipt[1] | origin for item in batch])
             await self.ack([item for item, outcome in zip(batch, outcomes, strict=True) if outcome == DELIVERED])
 
-    async def depth(self) -> Depth:
+    async def depth(self) -> QueueDepth:
         """Count the entries unread by our group, or by the slowest one. Without a known lag, count all entries."""
         settings = self._settings
         with translated(self._failures):
@@ -102,7 +102,7 @@ class Adapter:
             self._start(settings.queue, groups)  # raises if the group cannot be created
         counted = [group for name, group in groups.items() if name == settings.group or not settings.consume]
         lags = [length if group.get("lag") is None else group["lag"] for group in counted]
-        return Depth(min(max(lags, default=length), length), dead)
+        return QueueDepth(min(max(lags, default=length), length), dead)
 
     async def retry_window_s(self) -> float | None:
         return None
@@ -171,7 +171,7 @@ class Adapter:
             await self._client.aclose()
 
 
-def _received(stream: str, entry_id: bytes, fields: dict[bytes, bytes], redelivered: bool) -> Received:
+def _received(stream: str, entry_id: bytes, fields: dict[bytes, bytes], redelivered: bool) -> ReceivedMessage:
     """Convert an entry. Without a ``body`` field, the body is all fields as JSON, or empty if any is binary."""
     body = fields.get(STREAM_BODY.encode())
     headers = {_text(name): _text(value) for name, value in fields.items() if name != STREAM_BODY.encode()}
@@ -180,7 +180,7 @@ def _received(stream: str, entry_id: bytes, fields: dict[bytes, bytes], redelive
             body = json.dumps(headers, ensure_ascii=False).encode()
         except TypeError:
             body = b""
-    return Received(Message(body, headers), entry_id.decode(), redelivered, (stream, fields))
+    return ReceivedMessage(QueueMessage(body, headers), entry_id.decode(), redelivered, (stream, fields))
 
 
 def _text(value: bytes) -> Any:

@@ -4,27 +4,27 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from redrive.bridge.broker import Depth, Hazard, Outgoing, Received
+from redrive.bridge.broker import Hazard, OutgoingMessage, QueueDepth, ReceivedMessage
 from redrive.domain.outcome import DELIVERED, Outcome
 
 
 class SandboxBroker:
     """Confirms and discards every message. Implements :class:`~redrive.bridge.broker.Broker`."""
 
-    async def publish(self, batch: Sequence[Outgoing]) -> list[Outcome]:
+    async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
         return [DELIVERED] * len(batch)
 
-    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[Received]:
+    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[ReceivedMessage]:
         return []
 
-    async def ack(self, batch: Sequence[Received]) -> None:
+    async def ack(self, batch: Sequence[ReceivedMessage]) -> None:
         pass
 
-    async def reject(self, batch: Sequence[Received]) -> None:
+    async def reject(self, batch: Sequence[ReceivedMessage]) -> None:
         pass
 
-    async def depth(self) -> Depth:
-        return Depth(0, 0)
+    async def depth(self) -> QueueDepth:
+        return QueueDepth(0, 0)
 
     async def retry_window_s(self) -> float | None:
         return None

@@ -15,10 +15,18 @@ import boto3
 from botocore import exceptions
 from botocore.config import Config
 
-from redrive.bridge.adapters.failures import INVALID, Failures
-from redrive.bridge.broker import BATCH_BYTES, BrokerError, Depth, Hazard, Outgoing, QueueMissing, Received
+from redrive.bridge.adapters.failures import INVALID, BrokerErrorFactory
+from redrive.bridge.broker import (
+    BATCH_BYTES,
+    BrokerError,
+    Hazard,
+    OutgoingMessage,
+    QueueDepth,
+    QueueMissing,
+    ReceivedMessage,
+)
 from redrive.bridge.limits import SQS_ATTRIBUTES, SQS_BYTES, max_bytes, sqs_attribute, sqs_size
-from redrive.bridge.message import ID_HEADER, ORIGIN_HEADER, Message, Typed
+from redrive.bridge.message import ID_HEADER, ORIGIN_HEADER, QueueMessage, TypedHeader
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.outcome import DELIVERED, Category, Outcome
 from redrive.process.threads import DaemonExecutor
@@ -33,17 +41,17 @@ _INVALID: Final = re.compile("InvalidMessageContents|InvalidParameterValue|Missi
 _REFUSED: Final = re.compile("AccessDenied|Token|Signature|Credential|InvalidSecurity|UnrecognizedClient|SSO")
 
 
-class _Entry(NamedTuple):
+class _BatchEntry(NamedTuple):
     fields: dict[str, Any]
     size: int
 
 
-class Adapter:
+class SqsAdapter:
     """Implements :class:`~redrive.bridge.broker.Broker`."""
 
     def __init__(self, settings: QueueSettings) -> None:
         self._settings = settings
-        self._failures = Failures(settings.name)
+        self._failures = BrokerErrorFactory(settings.name)
         self._address = urlsplit(settings.resolve_url())
         self._threads = DaemonExecutor(_THREADS, "redrive-sqs")
         self._creating = threading.Lock()
@@ -51,21 +59,21 @@ class Adapter:
         self._clients: dict[bool, Any] = {}
         self._urls: dict[str, str] = {}
 
-    async def publish(self, batch: Sequence[Outgoing]) -> list[Outcome]:
+    async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
         entries = [
             self._entry(self._labelled(message, ID_HEADER, delivery_id), f"{delivery_id}-{generation}")
             for message, delivery_id, generation in batch
         ]
         return await self._send(self._settings.queue, entries)
 
-    def _labelled(self, message: Message, name: str, value: str) -> Message:
+    def _labelled(self, message: QueueMessage, name: str, value: str) -> QueueMessage:
         """Drop the origin of an earlier failure, and set one of redrive's attributes if SQS's limits leave room."""
         headers = {other: header for other, header in message.headers.items() if other != ORIGIN_HEADER} | {name: value}
         if len(headers) > SQS_ATTRIBUTES or sqs_size(message.body, headers) > max_bytes(self._settings):
             del headers[name]
-        return Message(message.body, headers, message.group)
+        return QueueMessage(message.body, headers, message.group)
 
-    def _entry(self, message: Message, deduplication_id: str) -> _Entry:
+    def _entry(self, message: QueueMessage, deduplication_id: str) -> _BatchEntry:
         attributes = {}
         for name, header in message.headers.items():
             kind, value = sqs_attribute(header)
@@ -75,9 +83,9 @@ class Adapter:
             fields["MessageDeduplicationId"] = fields["MessageGroupId"] = deduplication_id
         if message.group is not None:
             fields["MessageGroupId"] = message.group
-        return _Entry(fields, sqs_size(message.body, message.headers))
+        return _BatchEntry(fields, sqs_size(message.body, message.headers))
 
-    async def _send(self, queue: str, entries: Sequence[_Entry]) -> list[Outcome]:
+    async def _send(self, queue: str, entries: Sequence[_BatchEntry]) -> list[Outcome]:
         try:
             url = await self._url(queue)
         except BrokerError as error:
@@ -85,7 +93,7 @@ class Adapter:
         results = await asyncio.gather(*(self._send_batch(url, batch) for batch in _batches(entries)))
         return [outcome for outcomes in results for outcome in outcomes]
 
-    async def _send_batch(self, url: str, batch: Sequence[_Entry]) -> list[Outcome]:
+    async def _send_batch(self, url: str, batch: Sequence[_BatchEntry]) -> list[Outcome]:
         entries = [{"Id": str(index), **entry.fields} for index, entry in enumerate(batch)]
         try:
             response = await self._call("send_message_batch", QueueUrl=url, Entries=entries)
@@ -103,9 +111,9 @@ class Adapter:
         outcome = self._failures.outcome(error, written=True)
         return INVALID if error.category is Category.PAYLOAD_INVALID else outcome
 
-    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[Received]:
+    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[ReceivedMessage]:
         url = await self._url(self._settings.dead_queue if dead else self._settings.queue)
-        batch: dict[str, Received] = {}
+        batch: dict[str, ReceivedMessage] = {}
         # Only a long poll asks every SQS server, so only its empty response means that the queue is empty.
         wait = min(max(math.ceil(wait_s), 1), _MAX_WAIT_S)
         while len(batch) < limit and sum(len(item.message.body) for item in batch.values()) < BATCH_BYTES:
@@ -128,23 +136,25 @@ class Adapter:
                 break
         return list(batch.values())
 
-    def _received(self, raw: dict[str, Any], url: str, dead: bool) -> Received:
+    def _received(self, raw: dict[str, Any], url: str, dead: bool) -> ReceivedMessage:
         system, headers = raw.get("Attributes", {}), {}
         for name, attribute in raw.get("MessageAttributes", {}).items():
             kind = attribute["DataType"]
             value = attribute["BinaryValue" if kind.startswith("Binary") else "StringValue"]
-            headers[name] = value if kind in ("String", "Binary") else Typed(kind, value)
+            headers[name] = value if kind in ("String", "Binary") else TypedHeader(kind, value)
         origin = {"queue": system.get("DeadLetterQueueSourceArn", "").rpartition(":")[2]}
-        message = Message(raw["Body"].encode(), headers, system.get("MessageGroupId"), origin=origin if dead else None)
+        message = QueueMessage(
+            raw["Body"].encode(), headers, system.get("MessageGroupId"), origin=origin if dead else None
+        )
         redelivered = int(system.get("ApproximateReceiveCount", 1)) > 1
-        return Received(message, raw["MessageId"], redelivered, (url, raw["ReceiptHandle"]), system)
+        return ReceivedMessage(message, raw["MessageId"], redelivered, (url, raw["ReceiptHandle"]), system)
 
-    async def ack(self, batch: Sequence[Received]) -> None:
+    async def ack(self, batch: Sequence[ReceivedMessage]) -> None:
         for url in {item.receipt[0] for item in batch}:
-            handles = [_Entry({"ReceiptHandle": item.receipt[1]}, 0) for item in batch if item.receipt[0] == url]
+            handles = [_BatchEntry({"ReceiptHandle": item.receipt[1]}, 0) for item in batch if item.receipt[0] == url]
             await asyncio.gather(*(self._delete(url, part) for part in _batches(handles)))
 
-    async def _delete(self, url: str, batch: Sequence[_Entry]) -> None:
+    async def _delete(self, url: str, batch: Sequence[_BatchEntry]) -> None:
         entries = [{"Id": str(index), **entry.fields} for index, entry in enumerate(batch)]
         try:
             response = await self._call("delete_message_batch", QueueUrl=url, Entries=entries)
@@ -154,18 +164,18 @@ class Adapter:
             for item in response.get("Failed", ()):
                 self._failures.log(self._refusal(item["Code"], 400, url))
 
-    async def reject(self, batch: Sequence[Received]) -> None:
+    async def reject(self, batch: Sequence[ReceivedMessage]) -> None:
         if batch:
             queue = self._settings.queue
             copies = [self._entry(self._labelled(item.message, ORIGIN_HEADER, queue), str(item.id)) for item in batch]
             outcomes = await self._send(self._settings.dead_queue, copies)
             await self.ack([item for item, outcome in zip(batch, outcomes, strict=True) if outcome == DELIVERED])
 
-    async def depth(self) -> Depth:
+    async def depth(self) -> QueueDepth:
         async def count(queue: str | None) -> int | None:
             return int((await self._attributes(queue))["ApproximateNumberOfMessages"]) if queue else None
 
-        return Depth(await count(self._settings.queue), await count(self._settings.dead))
+        return QueueDepth(await count(self._settings.queue), await count(self._settings.dead))
 
     async def retry_window_s(self) -> float | None:
         attributes = await self._attributes(self._settings.queue)
@@ -281,9 +291,9 @@ def _category(error: Exception) -> Category:
     return Category.TIMEOUT_SENT if isinstance(error, exceptions.ReadTimeoutError) else Category.CONNECTION_LOST
 
 
-def _batches(entries: Sequence[_Entry]) -> Iterator[list[_Entry]]:
+def _batches(entries: Sequence[_BatchEntry]) -> Iterator[list[_BatchEntry]]:
     """Split entries into requests within SQS's limits on count and total size."""
-    batch: list[_Entry] = []
+    batch: list[_BatchEntry] = []
     for entry in entries:
         if batch and (len(batch) == _BATCH or sum(item.size for item in batch) + entry.size > SQS_BYTES):
             yield batch

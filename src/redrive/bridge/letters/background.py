@@ -9,7 +9,7 @@ from contextlib import aclosing
 from typing import Final
 
 from redrive.bridge.letters.importer import Importer, register, stopped
-from redrive.bridge.letters.source import Source, is_importable
+from redrive.bridge.letters.source import DeadLetterSource, is_importable
 from redrive.bridge.settings import QueueSettings
 from redrive.ledger.base import Ledger
 from redrive.ledger.maintenance.election import take_turn
@@ -17,7 +17,7 @@ from redrive.ledger.statements import sql, steady
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tx import Tx
 from redrive.recovery.steps import ENGINE, LOOK_S
-from redrive.worker.maintenance import Job, in_thread
+from redrive.worker.maintenance import MaintenanceTask, in_thread
 
 CHECK_S: Final = 2.0
 TAKEOVER_S: Final = 15.0
@@ -28,13 +28,16 @@ _IDLE_WAIT_S: Final = 5.0
 """Duration of a read while no replay is waiting for its result. SQS bills every request."""
 
 
-def import_jobs(ledger: Ledger, queues: Mapping[str, QueueSettings]) -> list[Job]:
+def import_jobs(ledger: Ledger, queues: Mapping[str, QueueSettings]) -> list[MaintenanceTask]:
     """Return a maintenance task for each queue that has dead letters to import."""
     names = [name for name, queue in queues.items() if is_importable(queue)]
-    return [Job(f"importing dead letters of {name}", CHECK_S, _Task(ledger, queues, name).run) for name in names]
+    return [
+        MaintenanceTask(f"importing dead letters of {name}", CHECK_S, _ImportTask(ledger, queues, name).run)
+        for name in names
+    ]
 
 
-class _Task:
+class _ImportTask:
     """Imports a queue's dead letters, in one worker of the fleet at a time."""
 
     def __init__(self, ledger: Ledger, queues: Mapping[str, QueueSettings], name: str) -> None:
@@ -44,7 +47,7 @@ class _Task:
     async def run(self) -> None:
         if not self._queues[self._name].auto_import and not await self._is_registered():
             return
-        source = Source.of(self._queues, self._name)
+        source = DeadLetterSource.of(self._queues, self._name)
         if not await self._take_turn(source, TAKEOVER_S):
             return
         always = any(queue.auto_import for queue in source.origins)
@@ -62,7 +65,7 @@ class _Task:
     async def _is_registered(self) -> bool:
         return self._name in await self._ledger.read(foreign_letters.queues)
 
-    async def _check_in(self, source: Source) -> bool:
+    async def _check_in(self, source: DeadLetterSource) -> bool:
         """Keep the role and the recorded settings current, and return whether a replay is watching the source."""
         await self._take_turn(source, _RENEW_S)  # after a long stall there may be two importers, which is safe
         if time.monotonic() >= self._register_at:
@@ -80,5 +83,5 @@ class _Task:
 
         return await self._ledger.read(query)
 
-    async def _take_turn(self, source: Source, seconds: float) -> bool:
+    async def _take_turn(self, source: DeadLetterSource, seconds: float) -> bool:
         return await in_thread(lambda stop: take_turn(self._ledger, f"import {source.key}", seconds))()

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from redrive.bridge.broker import Received
-from redrive.bridge.message import ID_HEADER, Message, encode
+from redrive.bridge.broker import ReceivedMessage
+from redrive.bridge.message import ID_HEADER, QueueMessage, encode
 from redrive.domain.identity import from_text
 from redrive.domain.origin import Topology, locate
 from redrive.domain.outcome import Category
@@ -32,7 +32,7 @@ _RABBITMQ_REASONS: Final[Mapping[str | None, Category]] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Letter:
+class BrokerDeadLetter:
     """A broker's dead letter, ready to be stored.
 
     Attributes:
@@ -64,7 +64,7 @@ class Letter:
     doubt: str | None = None
 
 
-def read(kind: str, received: Received, topology: Topology | None = None) -> Letter:
+def read(kind: str, received: ReceivedMessage, topology: Topology | None = None) -> BrokerDeadLetter:
     """Describe a message from a dead-letter queue. Raises :class:`InvalidInput` if it cannot be stored.
 
     Without ``topology``, the message keeps the origin that its adapter gave it.
@@ -91,7 +91,7 @@ def read(kind: str, received: Received, topology: Topology | None = None) -> Let
         job = _celery_task(message.headers)
         foreign_id = _content_hash(message)
         reason = _RABBITMQ_REASONS.get(_death_reason(message.headers, origin.get("queue")), Category.UNSPECIFIED)
-    return Letter(
+    return BrokerDeadLetter(
         payload=encode(message),
         body_hash=_sha256(message.body),
         origin=_label(origin.get("queue"), 255) or UNKNOWN_ORIGIN,
@@ -116,7 +116,7 @@ def _death_reason(headers: Mapping[str, Any], queue: str | None) -> str | None:
     return _label(headers.get("x-first-death-reason")) if headers.get("x-first-death-queue", queue) == queue else None
 
 
-def _content_hash(message: Message) -> str:
+def _content_hash(message: QueueMessage) -> str:
     headers = {name: value for name, value in message.headers.items() if name not in _DELIVERY_COUNTERS}
     return _sha256(encode(replace(message, headers=headers)))
 

@@ -13,9 +13,9 @@ from dataclasses import replace
 from typing import Final, NoReturn
 
 from redrive.bridge.adapters import open_broker
-from redrive.bridge.broker import Received
+from redrive.bridge.broker import ReceivedMessage
 from redrive.bridge.letters import formats
-from redrive.bridge.letters.source import Source
+from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.letters.store import store
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.origin import Topology
@@ -27,7 +27,7 @@ from redrive.ledger.stats import fleet
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
-from redrive.worker.failures import Failures
+from redrive.worker.failures import FailureStreak
 
 BATCH: Final = 100
 WATCH_S: Final = 60.0
@@ -39,7 +39,7 @@ _FIRST_RELEASE: Final = "0.5.0.dev0"
 class Importer:
     """Imports one dead-letter queue. Several importers can safely read the same queue."""
 
-    def __init__(self, ledger: Ledger, source: Source, actor: str) -> None:
+    def __init__(self, ledger: Ledger, source: DeadLetterSource, actor: str) -> None:
         self._ledger, self._source, self._actor = ledger, source, actor
         self._broker = open_broker(source.queue)
         self.counts = Counter[str]()
@@ -75,7 +75,7 @@ class Importer:
         """Record that everything dead-lettered before ``at`` is imported, which ends the watches up to that time."""
         await self._ledger.transact(lambda tx, now: self._update(tx, "foreign_queue_drained", at), "maintenance")
 
-    async def _import(self, batch: Sequence[Received], topology: Topology) -> None:
+    async def _import(self, batch: Sequence[ReceivedMessage], topology: Topology) -> None:
         letters, stored, problem = [], [], None
         for received in batch:
             try:
@@ -92,13 +92,13 @@ class Importer:
         if problem is not None:
             await self._stop(problem)
 
-    async def _commit(self, letters: Sequence[formats.Letter]) -> Counter[str]:
+    async def _commit(self, letters: Sequence[formats.BrokerDeadLetter]) -> Counter[str]:
         """Store a batch, holding on to its messages for as long as the ledger fails."""
 
         def operation(tx: Tx, now: int) -> Counter[str]:
             return store(tx, now, self._ledger, self._source, letters, self._actor)
 
-        failures = Failures(f"storing dead letters of {self._source.queue.name}", random.random)
+        failures = FailureStreak(f"storing dead letters of {self._source.queue.name}", random.random)
         while True:
             try:
                 return await self._ledger.transact(operation, "enqueue")
@@ -138,7 +138,7 @@ def stopped(name: str, reason: str) -> Conflict:
     )
 
 
-async def register(ledger: Ledger, source: Source) -> None:
+async def register(ledger: Ledger, source: DeadLetterSource) -> None:
     """Record the settings and depth of a source's queues. Raises :class:`Conflict` while older workers run."""
     topology = await _topology(source)
     rows = [(one.name, source.key, one.queue, int(one.idempotent), *await _inspect(one)) for one in source.origins]
@@ -157,7 +157,7 @@ async def register(ledger: Ledger, source: Source) -> None:
     await ledger.transact(operation, "maintenance")
 
 
-async def _topology(source: Source) -> Topology:
+async def _topology(source: DeadLetterSource) -> Topology:
     """Describe the dead-letter queue, asking the broker whether queues outside the configuration use it."""
     topology, broker = source.topology(), open_broker(source.queue)
     try:

@@ -12,7 +12,7 @@ from redrive.domain.origin import Topology
 from redrive.errors import ConfigError
 
 
-class Source(NamedTuple):
+class DeadLetterSource(NamedTuple):
     """A dead-letter queue or BullMQ failed set."""
 
     key: str

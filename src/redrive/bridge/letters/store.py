@@ -8,12 +8,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from redrive.bridge.letters.formats import UNKNOWN_ORIGIN, Letter
-from redrive.bridge.letters.source import Source
+from redrive.bridge.letters.formats import UNKNOWN_ORIGIN, BrokerDeadLetter
+from redrive.bridge.letters.source import DeadLetterSource
 from redrive.bridge.message import CONTENT_TYPE
 from redrive.bridge.settings import QueueSettings
 from redrive.domain import identity
-from redrive.domain.delivery import Cause, Decided, Disposition, NewDelivery
+from redrive.domain.delivery import AcceptResult, DeadLetterCause, Disposition, NewDelivery
 from redrive.domain.envelope import payload_hash
 from redrive.domain.outcome import Category
 from redrive.errors import Conflict
@@ -35,17 +35,19 @@ class _Lineage(NamedTuple):
     replays: int = 0
 
 
-class _Entry(NamedTuple):
+class _PendingImport(NamedTuple):
     """A letter that is about to be inserted."""
 
-    letter: Letter
+    letter: BrokerDeadLetter
     queue: QueueSettings
     ordinal: int
     copy_of: _Lineage | None
     """For a possible copy, the lineage of the identical letter."""
 
 
-def store(tx: Tx, now: int, ledger: Ledger, source: Source, letters: Sequence[Letter], actor: str) -> Counter[str]:
+def store(
+    tx: Tx, now: int, ledger: Ledger, source: DeadLetterSource, letters: Sequence[BrokerDeadLetter], actor: str
+) -> Counter[str]:
     """Create a dead delivery for each new letter, and return the :data:`COUNTS`."""
     steady(tx)
     for queue in source.origins:
@@ -57,7 +59,7 @@ def store(tx: Tx, now: int, ledger: Ledger, source: Source, letters: Sequence[Le
     if any(entry.letter.origin not in (entry.queue.queue, UNKNOWN_ORIGIN) for entry in entries):
         foreign_letters.save_topology(tx, source.key, replace(foreign_letters.topology(tx, source.key), shared=True))
     for entry, made in zip(entries, ledger.accept_own(tx, now, [_delivery(one) for one in entries]), strict=True):
-        if made.decided is not Decided.CREATED:
+        if made.decided is not AcceptResult.CREATED:
             raise Conflict(f"a message has the key of delivery {identity.to_text('dlv', made.delivery_id)}")
         lineage = _lineage(tx, source, entry) if entry.copy_of is None else entry.copy_of
         _dead_letter(tx, now, made.seq, entry, lineage, actor)
@@ -70,7 +72,7 @@ def store(tx: Tx, now: int, ledger: Ledger, source: Source, letters: Sequence[Le
     return counts
 
 
-def _new_entries(tx: Tx, source: Source, letters: Sequence[Letter]) -> list[_Entry]:
+def _new_entries(tx: Tx, source: DeadLetterSource, letters: Sequence[BrokerDeadLetter]) -> list[_PendingImport]:
     """Skip the letters that are certainly stored, and number the identical ones.
 
     Identical messages within a batch are never copies of each other, since the broker handed out both at once.
@@ -88,11 +90,11 @@ def _new_entries(tx: Tx, source: Source, letters: Sequence[Letter]) -> list[_Ent
         seen[letter.foreign_id] += 1
         ordinal, parent, replays = known[0] if known else (0, None, 0)
         copy_of = _Lineage(parent, replays) if known and letter.redelivered else None
-        entries.append(_Entry(letter, queue, ordinal + seen[letter.foreign_id], copy_of))
+        entries.append(_PendingImport(letter, queue, ordinal + seen[letter.foreign_id], copy_of))
     return entries
 
 
-def _delivery(entry: _Entry) -> NewDelivery:
+def _delivery(entry: _PendingImport) -> NewDelivery:
     letter, queue = entry.letter, entry.queue
     key = f"imported:{letter.foreign_id}:{entry.ordinal}"
     return NewDelivery(
@@ -109,7 +111,7 @@ def _delivery(entry: _Entry) -> NewDelivery:
     )
 
 
-def _lineage(tx: Tx, source: Source, entry: _Entry) -> _Lineage:
+def _lineage(tx: Tx, source: DeadLetterSource, entry: _PendingImport) -> _Lineage:
     """Find the replayed letter that has now failed again. The body is compared only if the message has no ID."""
     letter = entry.letter
 
@@ -129,7 +131,7 @@ def _lineage(tx: Tx, source: Source, entry: _Entry) -> _Lineage:
     return lineage or _Lineage()
 
 
-def _dead_letter(tx: Tx, now: int, seq: int, entry: _Entry, lineage: _Lineage, actor: str) -> None:
+def _dead_letter(tx: Tx, now: int, seq: int, entry: _PendingImport, lineage: _Lineage, actor: str) -> None:
     """End a new delivery as a dead letter before any worker can see it."""
     letter = entry.letter
     state = state_of(tx, seq)
@@ -137,12 +139,12 @@ def _dead_letter(tx: Tx, now: int, seq: int, entry: _Entry, lineage: _Lineage, a
     category = letter.reason if entry.copy_of is None else Category.POSSIBLE_COPY
     note(tx, now, seq, IMPORTED, 0, 0, category, str(actor), _describe(tx, letter, lineage))
     end_waiting(tx, seq, state, Disposition.DEAD, category, ambiguous=True)
-    bury(tx, now, seq, state, Cause.IMPORTED, category, ambiguous=True)
+    bury(tx, now, seq, state, DeadLetterCause.IMPORTED, category, ambiguous=True)
     identifiers = (entry.queue.name, letter.origin, letter.foreign_id, entry.ordinal, letter.job_id, letter.body_hash)
     tx.post(sql("foreign_insert"), (seq, *identifiers, letter.reason, letter.task, letter.expires_at, *lineage))
 
 
-def _describe(tx: Tx, letter: Letter, lineage: _Lineage) -> str:
+def _describe(tx: Tx, letter: BrokerDeadLetter, lineage: _Lineage) -> str:
     """Write the import's line in the delivery's timeline."""
     what = f"task {letter.task}" if letter.task else "the message"
     where = "an unknown queue" if letter.origin == UNKNOWN_ORIGIN else f"queue {letter.origin}"

@@ -10,7 +10,7 @@ from string import Template
 from typing import Final
 
 from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.report import Proof, SweepView, TenantView
+from redrive.cleanup.report import ReceiptVerification, SweepView, TenantView
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.units import DAY
 from redrive.ledger.times import iso, span
@@ -44,7 +44,7 @@ def report(
     policy: RetentionPolicy,
     view: SweepView,
     tenants: Iterable[TenantView],
-    proof: Proof | None,
+    proof: ReceiptVerification | None,
     environment: str,
     now: int,
 ) -> str:
@@ -132,7 +132,7 @@ def _next(dead: list[TenantView]) -> str:
     )
 
 
-def _facts(policy: RetentionPolicy, view: SweepView, proof: Proof | None) -> Iterable[tuple[str, str]]:
+def _facts(policy: RetentionPolicy, view: SweepView, proof: ReceiptVerification | None) -> Iterable[tuple[str, str]]:
     if proof is None:
         yield "Policy", f"the setting <code>retention</code>, version <code>{view.policy_version}</code>"
         yield "Record", "an audit log entry; check it with <code>redrive audit verify</code>"

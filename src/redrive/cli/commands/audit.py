@@ -13,13 +13,13 @@ from rich.text import Text
 from redrive.cli.command import command
 from redrive.cli.filters import After, All, Limit, filter_option, pages, print_pages
 from redrive.cli.output import plural, safe, utc
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.cli.values import read_file, read_past
 from redrive.domain.text import as_utf8
 from redrive.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from redrive.operations.audit import AuditFilter, Change
+    from redrive.operations.audit import AuditChange, AuditFilter
 
 group = typer.Typer(help="List, export and verify the audit log.", no_args_is_help=True)
 
@@ -51,7 +51,7 @@ _CHECKPOINT: Final = re.compile(r"\s*redrive-audit-\d+\s")
 """Matches the start of a checkpoint, but not a file name such as ``redrive-audit-1.txt``."""
 
 
-def _filter(session: Session, options: dict[str, Any]) -> AuditFilter:
+def _filter(session: CliSession, options: dict[str, Any]) -> AuditFilter:
     from redrive.operations.audit import AuditFilter
 
     now = session.now()
@@ -60,7 +60,7 @@ def _filter(session: Session, options: dict[str, Any]) -> AuditFilter:
 
 
 def list_(
-    session: Session, options: dict[str, Any], after: After = None, limit: Limit = 50, every: All = False
+    session: CliSession, options: dict[str, Any], after: After = None, limit: Limit = 50, every: All = False
 ) -> int | None:
     """List audit log entries, newest first.
 
@@ -82,7 +82,7 @@ def list_(
     return 0
 
 
-def _table(session: Session, items: list[Change]) -> None:
+def _table(session: CliSession, items: list[AuditChange]) -> None:
     rows = []
     for item in items:
         entry = item.entry
@@ -93,7 +93,7 @@ def _table(session: Session, items: list[Change]) -> None:
     session.out.table(("ENTRY", "WHEN (UTC)", "WHO", "WHAT", "WHY"), rows, right=("ENTRY",))
 
 
-def export(session: Session, options: dict[str, Any], csv: Csv = False) -> int | None:
+def export(session: CliSession, options: dict[str, Any], csv: Csv = False) -> int | None:
     """Write audit log entries to stdout as JSON Lines or CSV, oldest first.
 
     In CSV, a cell that a spreadsheet would treat as a formula is prefixed with an apostrophe.
@@ -115,7 +115,7 @@ def export(session: Session, options: dict[str, Any], csv: Csv = False) -> int |
     return 0
 
 
-def verify(session: Session, checkpoint: Kept = None) -> int | None:
+def verify(session: CliSession, checkpoint: Kept = None) -> int | None:
     """Check the audit log's hash chain for tampering.
 
     Reports the first entry that was edited, deleted, moved or inserted, and exits with 1 if there is one. Detecting a
@@ -153,7 +153,7 @@ def _read(given: str) -> str:
         raise InvalidInput(f"the checkpoint file {given} is not text", param="checkpoint") from None
 
 
-def checkpoint(session: Session) -> int | None:
+def checkpoint(session: CliSession) -> int | None:
     """Print a one-line checkpoint of the audit log for later verification.
 
     Store it where users with write access to the ledger cannot change it.

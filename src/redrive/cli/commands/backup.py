@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from redrive.cli.command import command
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 
 File = Annotated[Path, typer.Argument(help="Path of the backup, which must not exist yet", metavar="FILE")]
 
@@ -18,7 +18,7 @@ def register(app: typer.Typer) -> None:
     command(app, "backup")(backup)
 
 
-def backup(session: Session, file: File) -> int | None:
+def backup(session: CliSession, file: File) -> int | None:
     """Back up a SQLite ledger, even while workers run.
 
     Unlike cp, this includes changes that are still in the write-ahead log. For PostgreSQL, use pg_dump.

@@ -25,28 +25,30 @@ from redrive.cli.filters import (
     shown,
 )
 from redrive.cli.output import ago, plural, safe, utc
-from redrive.cli.session import Session
-from redrive.domain.delivery import Cause, DeadLetterState
+from redrive.cli.session import CliSession
+from redrive.domain.delivery import DeadLetterCause, DeadLetterState
 from redrive.domain.outcome import Category
 from redrive.insight.explanation import last_result
-from redrive.ledger.queries.criteria import DeadFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView, ErrorGroup
 
 group = typer.Typer(help="Inspect, import, discard or correct dead letters (failed deliveries).", no_args_is_help=True)
 FILTERS: Mapping[str, Any] = {
-    **filter_options(DeadFilter),
+    **filter_options(DeadLetterFilter),
     "state": filter_option(DeadLetterState | None, "--state", "Filter by dead letter state (default: open)", None),
 }
 
 
-def dead_filter(session: Session, options: Mapping[str, Any], deliveries: Sequence[str] | None = None) -> DeadFilter:
+def dead_filter(
+    session: CliSession, options: Mapping[str, Any], deliveries: Sequence[str] | None = None
+) -> DeadLetterFilter:
     """Build a dead letter filter from the options, restricted to ``deliveries`` if given."""
     state = options["state"] or DeadLetterState.OPEN
-    return DeadFilter(**common_filter(session, options), state=state, deliveries=read_ids(deliveries))
+    return DeadLetterFilter(**common_filter(session, options), state=state, deliveries=read_ids(deliveries))
 
 
 def list_(
-    session: Session,
+    session: CliSession,
     options: dict[str, Any],
     deliveries: Ids = None,
     after: After = None,
@@ -60,7 +62,9 @@ def list_(
     operations = session.operations
     filters = dead_filter(session, options, deliveries)
     names = operations.destination_names()
-    found = pages(lambda cursor, count: operations.dead(filters, after=cursor, limit=count), after, limit, every)
+    found = pages(
+        lambda cursor, count: operations.dead_letters(filters, after=cursor, limit=count), after, limit, every
+    )
     if not session.out.is_table:
         following: dict[str, Any] = {"next": None}
         session.out.records(shown(found, names, following), following)
@@ -71,13 +75,13 @@ def list_(
     return 0
 
 
-def _table(session: Session, items: list[DeadLetterView], names: Mapping[str, str]) -> None:
+def _table(session: CliSession, items: list[DeadLetterView], names: Mapping[str, str]) -> None:
     out, now = session.out, session.now()
     if out.out.is_terminal:
         rows: list[tuple[Any, ...]] = []
         for item in items:
             to = names.get(item.destination, item.destination)
-            task = item.scope if item.cause == Cause.IMPORTED else None
+            task = item.scope if item.cause == DeadLetterCause.IMPORTED else None
             route = f"{task or item.event_type or item.handler}" + (f" → {to}" if to else "")
             what = Text(item.delivery).append(f"\n{safe(route)}", style="dim")
             why = Text(item.cause, style="red").append(f"\n{safe(last_result(item))}", style="dim")
@@ -126,16 +130,16 @@ def _table(session: Session, items: list[DeadLetterView], names: Mapping[str, st
     )
 
 
-def show(session: Session, delivery: Id) -> int | None:
+def show(session: CliSession, delivery: Id) -> int | None:
     """Show why a delivery was dead-lettered, with its full history."""
     return timeline(session, delivery)
 
 
-def count(session: Session, options: dict[str, Any], deliveries: Ids = None) -> int | None:
+def count(session: CliSession, options: dict[str, Any], deliveries: Ids = None) -> int | None:
     """Count open dead letters by destination, cause and category, the most frequent first."""
     operations = session.operations
     filters = dead_filter(session, options, deliveries)
-    found = operations.dead_counts(filters)
+    found = operations.dead_letter_counts(filters)
     names = operations.destination_names()
     total = sum(item.count for item in found)
     if not session.out.is_table:
@@ -163,13 +167,13 @@ def count(session: Session, options: dict[str, Any], deliveries: Ids = None) -> 
     return 0
 
 
-def errors(session: Session, options: dict[str, Any], deliveries: Ids = None) -> int | None:
+def errors(session: CliSession, options: dict[str, Any], deliveries: Ids = None) -> int | None:
     """Group open dead letters by handler, exception class and location, the most frequent first.
 
     Example: redrive dead errors --handler invoice --since 3h
     """
     out, filters = session.out, dead_filter(session, options, deliveries)
-    found = session.operations.dead_errors(filters)
+    found = session.operations.dead_letter_errors(filters)
     total = sum(item.count for item in found)
     if not out.is_table:
         out.records([item.as_dict() for item in found], {"total": total})
@@ -182,7 +186,7 @@ def errors(session: Session, options: dict[str, Any], deliveries: Ids = None) ->
     return 0
 
 
-def _error_table(session: Session, groups: Sequence[ErrorGroup]) -> None:
+def _error_table(session: CliSession, groups: Sequence[ErrorGroup]) -> None:
     out, now = session.out, session.now()
     rows: list[tuple[Any, ...]] = []
     for item in groups:

@@ -12,7 +12,7 @@ import typer
 from redrive.cli.command import command
 from redrive.cli.commands import dead_resolve
 from redrive.cli.output import plural
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.domain.actor import Role, permit
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ _NOTES: Final = {
 }
 
 
-def import_(session: Session, name: Queue, dry_run: DryRun = False) -> int | None:
+def import_(session: CliSession, name: Queue, dry_run: DryRun = False) -> int | None:
     """Import the dead letters of an SQS, RabbitMQ or BullMQ queue.
 
     Each message is deleted from the dead-letter queue once the ledger has stored it. BullMQ jobs stay in the failed
@@ -37,13 +37,13 @@ def import_(session: Session, name: Queue, dry_run: DryRun = False) -> int | Non
     Example: redrive dead import orders
     """
     from redrive.bridge.letters.importer import Importer
-    from redrive.bridge.letters.source import Source
+    from redrive.bridge.letters.source import DeadLetterSource
     from redrive.bridge.letters.store import COUNTS
 
     app = session.app()
     ledger = app.ledger
     permit(session.actor, Role.OPERATOR, "import dead letters", None)
-    source = Source.of(app.queues, name)
+    source = DeadLetterSource.of(app.queues, name)
 
     async def run() -> dict[str, int]:
         async with aclosing(Importer(ledger, source, session.actor)) as importer:
@@ -63,7 +63,7 @@ def import_(session: Session, name: Queue, dry_run: DryRun = False) -> int | Non
     return 0
 
 
-def _report(session: Session, queue: QueueSettings, counts: Mapping[str, int]) -> None:
+def _report(session: CliSession, queue: QueueSettings, counts: Mapping[str, int]) -> None:
     out = session.out
     out.line(f"imported {plural(counts['imported'], 'dead letter')} of {queue.name}", style="bold")
     for what, text in _NOTES.items():

@@ -14,32 +14,35 @@ from redrive.cli.commands import dead
 from redrive.cli.commands.delivery import Id
 from redrive.cli.commands.redrive_output import SELECTION, Ids, selection
 from redrive.cli.output import plural
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.cli.values import read_event
 from redrive.domain.payload import parse_json_bytes
 from redrive.domain.text import tenants_text
 
 if TYPE_CHECKING:
-    from redrive.recovery.dead_letters import Seen
+    from redrive.recovery.dead_letters import DiscardPreview
     from redrive.recovery.preview import Selection
 
 _IDS_PER_QUERY: Final = 100
 """Keeps the URL of a remote query short."""
 
 
-class Resolved(enum.StrEnum):
+class Resolution(enum.StrEnum):
     """How a dead letter was resolved outside redrive."""
 
     APPLIED = "applied"
 
 
 Settled = Annotated[
-    Resolved | None, typer.Option("--resolved", help="Record that the receiver confirmed that the delivery took effect")
+    Resolution | None,
+    typer.Option("--resolved", help="Record that the receiver confirmed that the delivery took effect"),
 ]
 Payload = Annotated[str, typer.Argument(help="The corrected payload: text, @FILE, or - for stdin", metavar="PAYLOAD")]
 
 
-def _preview(session: Session, options: dict[str, Any], deliveries: list[str] | None) -> tuple[Selection, Seen]:
+def _preview(
+    session: CliSession, options: dict[str, Any], deliveries: list[str] | None
+) -> tuple[Selection, DiscardPreview]:
     """Select the dead letters to discard. List them by destination and error."""
     chosen = selection(
         session,
@@ -48,7 +51,7 @@ def _preview(session: Session, options: dict[str, Any], deliveries: list[str] | 
         what="discard",
         example="dead discard dlv_... --reason 'test data'",
     )
-    seen = session.backend().letters.look(chosen, actor=session.actor)
+    seen = session.backend().dead_letters.preview(chosen, actor=session.actor)
     if session.out.is_table:
         names = session.operations.destination_names()
         for (destination, category), count in _counts(session, chosen).most_common():
@@ -59,19 +62,19 @@ def _preview(session: Session, options: dict[str, Any], deliveries: list[str] | 
     return chosen, seen
 
 
-def _counts(session: Session, chosen: Selection) -> Counter[tuple[str, str]]:
+def _counts(session: CliSession, chosen: Selection) -> Counter[tuple[str, str]]:
     """Count the selected dead letters by destination and category."""
     ids = list(dict.fromkeys(chosen.deliveries or ()))
     parts = [replace(chosen.filter, deliveries=ids[n : n + _IDS_PER_QUERY]) for n in range(0, len(ids), _IDS_PER_QUERY)]
     counts: Counter[tuple[str, str]] = Counter()
     for part in parts or [chosen.filter]:
-        for group in session.operations.dead_counts(part):
+        for group in session.operations.dead_letter_counts(part):
             counts[group.destination, group.category] += group.count
     return counts
 
 
 def approve_discard(
-    session: Session, options: dict[str, Any], reason: Reason, deliveries: Ids = None, yes: Yes = False
+    session: CliSession, options: dict[str, Any], reason: Reason, deliveries: Ids = None, yes: Yes = False
 ) -> int | None:
     """Approve another user's discard of exactly these dead letters.
 
@@ -80,7 +83,7 @@ def approve_discard(
     check_reason(reason)
     chosen, seen = _preview(session, options, deliveries)
     session.out.confirm(f"approve discarding {plural(seen.count, 'dead letter')}?", yes=yes)
-    seen = session.backend().letters.approve_discard(chosen, reason=reason, actor=session.actor, seen=seen)
+    seen = session.backend().dead_letters.approve_discard(chosen, reason=reason, actor=session.actor, seen=seen)
     if session.out.is_table:
         session.out.line(f"approved: another user can now discard {plural(seen.count, 'dead letter')}")
     else:
@@ -89,7 +92,7 @@ def approve_discard(
 
 
 def discard(
-    session: Session,
+    session: CliSession,
     options: dict[str, Any],
     reason: Reason,
     deliveries: Ids = None,
@@ -102,8 +105,8 @@ def discard(
     """
     check_reason(reason)
     chosen, seen = _preview(session, options, deliveries)
-    letters = session.backend().letters
-    closed, applied = 0, resolved is Resolved.APPLIED
+    letters = session.backend().dead_letters
+    closed, applied = 0, resolved is Resolution.APPLIED
     if seen.count:
         session.out.confirm(f"permanently discard {plural(seen.count, 'dead letter')}?", yes=yes)
         closed = letters.discard(chosen, reason=reason, actor=session.actor, applied=applied, seen=seen)
@@ -114,7 +117,7 @@ def discard(
 
 
 def correct(
-    session: Session,
+    session: CliSession,
     delivery: Id,
     payload: Payload,
     reason: Reason,
@@ -139,7 +142,7 @@ def correct(
     body: Any = read_event(payload, app.max_payload_bytes, dead_one.content_type)
     if dead_one.event_type is None:
         body = parse_json_bytes(body, unique_keys=True)
-    made = app.letters.correct(delivery, body, reason=reason, actor=session.actor, doubts_settled=doubts_settled)
+    made = app.dead_letters.correct(delivery, body, reason=reason, actor=session.actor, doubts_settled=doubts_settled)
     if session.out.is_table:
         session.out.line(f"corrected: the new delivery is {made}")
     else:

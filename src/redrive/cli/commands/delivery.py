@@ -27,20 +27,20 @@ from redrive.cli.filters import (
     shown,
 )
 from redrive.cli.output import ago, safe, utc, when
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.cli.values import read_seconds
 from redrive.domain.effect import Ambiguity
 from redrive.errors import InvalidInput, ResultUnavailable
-from redrive.insight.explanation import Known, last_result, request_count
-from redrive.insight.reasons import Reason as StateReason
-from redrive.ledger.limits.pauses import Board
+from redrive.insight.explanation import ExplanationInput, last_result, request_count
+from redrive.insight.reasons import StateReason
+from redrive.ledger.limits.pauses import ActivePauses
 from redrive.ledger.records import DeliveryView
 
 group = typer.Typer(help="List, inspect, hold or cancel deliveries.", no_args_is_help=True)
 Id = Annotated[str, typer.Argument(help="Delivery ID (dlv_...)", metavar="ID")]
 
 
-def known(session: Session, delivery: str) -> Known:
+def known(session: CliSession, delivery: str) -> ExplanationInput:
     """Read the data needed to explain a delivery. Kept for compatibility; commands use ``insight.explain``."""
     operations = session.operations
     view, attempts, entries = operations.show(delivery), operations.attempts(delivery), operations.timeline(delivery)
@@ -48,12 +48,14 @@ def known(session: Session, delivery: str) -> Known:
     reasons = (StateReason(why.code, why.text, why.since_at, why.until_at), *why.also)
     waiting = view.disposition == "waiting"
     served = all(one.code != "no_worker" for one in reasons) if waiting else None
-    paused = operations.pausing.board().over(view.handler, view.destination, view.tenant) if waiting else ()
-    return Known(view, attempts, entries, operations.destination_names(), session.now(), served, paused, reasons)
+    paused = operations.pausing.active_pauses().over(view.handler, view.destination, view.tenant) if waiting else ()
+    return ExplanationInput(
+        view, attempts, entries, operations.destination_names(), session.now(), served, paused, reasons
+    )
 
 
 def list_(
-    session: Session, options: dict[str, Any], after: After = None, limit: Limit = 50, every: All = False
+    session: CliSession, options: dict[str, Any], after: After = None, limit: Limit = 50, every: All = False
 ) -> int | None:
     """List deliveries, newest first. Use --all -o jsonl to stream all of them.
 
@@ -61,7 +63,7 @@ def list_(
     """
     operations = session.operations
     filters = delivery_filter(session, options)
-    names, board = operations.destination_names(), operations.pausing.board()
+    names, board = operations.destination_names(), operations.pausing.active_pauses()
     found = pages(
         lambda cursor, count: operations.search(filters, after=cursor, limit=count), after, limit, every=every
     )
@@ -78,14 +80,14 @@ def list_(
     return 0
 
 
-def _with_paused(items: Iterable[dict[str, Any]], board: Board) -> Iterator[dict[str, Any]]:
+def _with_paused(items: Iterable[dict[str, Any]], board: ActivePauses) -> Iterator[dict[str, Any]]:
     """Add ``paused`` to each delivery's JSON: true if it is waiting and a pause applies to it."""
     for item in items:
         over = board.over(item["handler"], item["destination"], item["tenant"])
         yield {**item, "paused": item["disposition"] == "waiting" and bool(over)}
 
 
-def _table(session: Session, items: list[DeliveryView], names: Mapping[str, str], board: Board) -> None:
+def _table(session: CliSession, items: list[DeliveryView], names: Mapping[str, str], board: ActivePauses) -> None:
     out, now = session.out, session.now()
     if out.out.is_terminal:
         rows = []
@@ -135,7 +137,7 @@ def _state_label(view: DeliveryView, *, paused: bool) -> str:
     return "held" if view.hold else "paused" if paused else view.disposition
 
 
-def _paused(view: DeliveryView, board: Board) -> bool:
+def _paused(view: DeliveryView, board: ActivePauses) -> bool:
     return bool(board.over(view.handler, view.destination, view.tenant))
 
 
@@ -163,7 +165,7 @@ def _moment(view: DeliveryView) -> tuple[str, int]:
 
 
 def show(
-    session: Session,
+    session: CliSession,
     delivery: Id,
     payload: Annotated[bool, typer.Option("--payload", help="Print only the raw payload; the read is audited")] = False,
     result: Annotated[bool, typer.Option("--result", help="Print only the job's result; the read is audited")] = False,
@@ -181,7 +183,7 @@ def show(
     view, names = operations.show(delivery), operations.destination_names()
     explanation = str(session.backend().insight.explain(delivery))
     waiting = view.disposition == "waiting"
-    pauses = operations.pausing.board().over(view.handler, view.destination, view.tenant) if waiting else ()
+    pauses = operations.pausing.active_pauses().over(view.handler, view.destination, view.tenant) if waiting else ()
     if not session.out.is_table:
         paused = [pause.as_dict() for pause in pauses]
         shown = {**named(view.as_dict(), names), "paused": bool(paused), "pauses": paused}
@@ -211,7 +213,7 @@ def show(
     return 0
 
 
-def _result(session: Session, delivery: str) -> None:
+def _result(session: CliSession, delivery: str) -> None:
     found = session.operations.result(delivery, actor=session.actor)
     if not session.out.is_table:
         session.out.document(asdict(found))
@@ -221,7 +223,7 @@ def _result(session: Session, delivery: str) -> None:
         session.out.raw(json.dumps(found.value))
 
 
-def _payload(session: Session, delivery: str) -> None:
+def _payload(session: CliSession, delivery: str) -> None:
     import base64
     import sys
 
@@ -236,7 +238,7 @@ def _payload(session: Session, delivery: str) -> None:
     sys.stdout.buffer.write(body)
 
 
-def timeline(session: Session, delivery: Id) -> int | None:
+def timeline(session: CliSession, delivery: Id) -> int | None:
     """Show a delivery's state, next step and full history."""
     operations, out, now = session.operations, session.out, session.now()
     view, history, names = operations.show(delivery), operations.timeline(delivery), operations.destination_names()
@@ -256,7 +258,7 @@ def timeline(session: Session, delivery: Id) -> int | None:
 
 
 def cancel_selection(
-    session: Session, options: dict[str, Any], reason: Reason, delivery: Ids = None, yes: Yes = False
+    session: CliSession, options: dict[str, Any], reason: Reason, delivery: Ids = None, yes: Yes = False
 ) -> int | None:
     """Cancel deliveries permanently, after a preview.
 
@@ -273,7 +275,7 @@ def cancel_selection(
     return confirm_and_apply(session, preview, apply, reason, yes=yes)
 
 
-def cancel(session: Session, delivery: Id, reason: Reason, yes: Yes = False) -> int | None:
+def cancel(session: CliSession, delivery: Id, reason: Reason, yes: Yes = False) -> int | None:
     """Cancel one delivery, and fail if it has already ended."""
     operations = session.operations
     check_reason(reason)
@@ -292,7 +294,7 @@ def cancel(session: Session, delivery: Id, reason: Reason, yes: Yes = False) -> 
 
 
 def hold(
-    session: Session,
+    session: CliSession,
     delivery: Id,
     reason: Reason,
     wait: Annotated[
@@ -315,7 +317,7 @@ def hold(
     return 0
 
 
-def release(session: Session, delivery: Id, reason: Reason) -> int | None:
+def release(session: CliSession, delivery: Id, reason: Reason) -> int | None:
     """Remove an operator's hold from a delivery."""
     check_reason(reason)
     operations = session.operations

@@ -14,7 +14,7 @@ from redrive.cli.destination_setup import check_address, new_secret, warn_of_fil
 from redrive.cli.explain import pause_text
 from redrive.cli.options import ADD, OPTIONS, described
 from redrive.cli.output import Cell, plural, when
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
@@ -22,14 +22,14 @@ from redrive.domain.units import duration_text
 from redrive.domain.values import duration_us
 from redrive.errors import Forbidden, InvalidInput
 from redrive.ledger.records import span
-from redrive.webhooks.observation import Failure
+from redrive.webhooks.observation import TransportFailure
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.url import parse_url
 
 if TYPE_CHECKING:
     from redrive.ledger.records import PauseView
     from redrive.webhooks.destinations import Destination
-    from redrive.webhooks.probe import Tried
+    from redrive.webhooks.probe import ProbeResult
 
 group = typer.Typer(help="Add, test and manage webhook destinations.", no_args_is_help=True)
 Name = Annotated[
@@ -39,7 +39,7 @@ _SETTINGS = ("tenant", "actor", "allowed_private", "allowed_ports")
 
 
 def add(
-    session: Session,
+    session: CliSession,
     options: dict[str, Any],
     name: Annotated[str, typer.Argument(help="Destination name, unique within the tenant", metavar="NAME")],
     url: Annotated[str, typer.Argument(help="URL that receives the webhooks", metavar="URL")],
@@ -69,7 +69,7 @@ def add(
 
 
 def change(
-    session: Session,
+    session: CliSession,
     options: dict[str, Any],
     name: Name,
     clear: Annotated[
@@ -93,7 +93,7 @@ def change(
     with new_secret(session, options.get("generate_secret")) as ref:
         if ref is not None:
             settings = described(settings, {"secrets": [ref]})
-        made = registry.change(
+        made = registry.update(
             current.destination_id, settings, actor=session.actor, reason=reason, current=current.settings
         )
     _print(session, made, f"changed {made.name}")
@@ -106,13 +106,13 @@ def change(
 
 
 def list_(
-    session: Session,
+    session: CliSession,
     removed: Annotated[bool, typer.Option("--removed", help="List the removed destinations instead")] = False,
 ) -> int | None:
     """List the tenant's destinations, or those of all tenants with --all-tenants."""
     every = session.all_tenants
     found = session.backend().destinations.list(tenant=None if every else session.tenant, removed=removed)
-    board = session.operations.pausing.board()
+    board = session.operations.pausing.active_pauses()
     paused = {item.destination_id for item in found if board.over(WEBHOOK, item.destination_id, item.tenant)}
     if not session.out.is_table:
         session.out.records({**item.as_dict(), "paused": item.destination_id in paused} for item in found)
@@ -140,7 +140,7 @@ def list_(
     return 0
 
 
-def show(session: Session, name: Name) -> int | None:
+def show(session: CliSession, name: Name) -> int | None:
     """Show a destination's settings. The URL path is hidden because it may contain a token."""
     found = session.backend().destinations.get(name)
     if not session.out.is_table:
@@ -194,7 +194,7 @@ def show(session: Session, name: Name) -> int | None:
     return 0
 
 
-def _closed(session: Session, found: Destination) -> list[str]:
+def _closed(session: CliSession, found: Destination) -> list[str]:
     """Describe the blocks and open circuit breakers on a destination or its credential scope."""
     own = (
         Gate(GateKind.DESTINATION, found.destination_id),
@@ -204,14 +204,14 @@ def _closed(session: Session, found: Destination) -> list[str]:
         over = [view for view in session.backend().limits.list() if view.gate in own]
     except Forbidden:  # the API token is restricted to some tenants
         return []
-    return [text for text in session.backend().insight.closed(over, session.now()) if text]
+    return [text for text in session.backend().insight.describe_blocks(over, session.now()) if text]
 
 
-def _paused(session: Session, found: Destination) -> list[PauseView]:
-    return session.operations.pausing.board().over(WEBHOOK, found.destination_id, found.tenant)
+def _paused(session: CliSession, found: Destination) -> list[PauseView]:
+    return session.operations.pausing.active_pauses().over(WEBHOOK, found.destination_id, found.tenant)
 
 
-def probe(session: Session, name: Name, reason: WhyNot = None) -> int | None:
+def probe(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
     """Send a test event of type redrive.test to a destination.
 
     Exits with 1 if the event is not delivered. The test creates no delivery, is not retried and never disables the
@@ -231,10 +231,10 @@ def probe(session: Session, name: Name, reason: WhyNot = None) -> int | None:
     return 0 if tried.delivered else 1
 
 
-def _verdict(name: str, tried: Tried) -> str:
+def _verdict(name: str, tried: ProbeResult) -> str:
     seen, outcome, took = tried.observation, tried.outcome, span(tried.duration_us)
     meaning = f"{outcome.kind.value} ({outcome.category.value})"
-    if isinstance(seen, Failure):
+    if isinstance(seen, TransportFailure):
         detail = f" ({seen.detail})" if seen.detail else ""
         sent = "the request was sent, and may have been received" if seen.sent else "nothing was sent"
         where = f"{seen.fault.value} in phase {seen.phase.value}{detail}"
@@ -245,7 +245,7 @@ def _verdict(name: str, tried: Tried) -> str:
     return f"not delivered: {verdict}, which means {meaning} for {name}"
 
 
-def enable(session: Session, name: Name, reason: WhyNot = None) -> int | None:
+def enable(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
     """Enable a destination and release its held deliveries."""
     registry = session.backend().destinations
     found = registry.get(name)
@@ -260,7 +260,7 @@ def enable(session: Session, name: Name, reason: WhyNot = None) -> int | None:
     return 0
 
 
-def disable(session: Session, name: Name, reason: Reason, yes: Yes = False) -> int | None:
+def disable(session: CliSession, name: Name, reason: Reason, yes: Yes = False) -> int | None:
     """Disable a destination and hold its pending deliveries.
 
     Held deliveries use no attempts, but still expire at their maximum age.
@@ -283,7 +283,7 @@ def disable(session: Session, name: Name, reason: Reason, yes: Yes = False) -> i
 
 
 def remove(
-    session: Session,
+    session: CliSession,
     name: Name,
     reason: Annotated[
         str | None, typer.Option("--reason", help="Explanation for the audit log; omit for a preview", metavar="TEXT")
@@ -327,7 +327,7 @@ def remove(
 
 
 def rotate_secret(
-    session: Session,
+    session: CliSession,
     name: Name,
     secret: Annotated[
         str | None,
@@ -373,7 +373,7 @@ def _arguments(found: Destination) -> str:
     return f"{found.name} --tenant {shlex.quote(found.tenant)}"
 
 
-def _print(session: Session, made: Destination, text: str) -> None:
+def _print(session: CliSession, made: Destination, text: str) -> None:
     if session.out.is_table:
         session.out.line(text)
     else:
@@ -391,7 +391,7 @@ def _secrets(found: Destination, now: int) -> str:
     return "\n".join(shown) or "nothing: requests are not signed"
 
 
-def _secret_note(session: Session, options: Mapping[str, Any]) -> None:
+def _secret_note(session: CliSession, options: Mapping[str, Any]) -> None:
     if options.get("generate_secret"):
         file = Path(options["generate_secret"]).absolute()
         session.out.note(f"the signing secret is in {file} (mode 0600); the receiver needs it to verify signatures")

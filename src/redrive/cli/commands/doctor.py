@@ -10,13 +10,13 @@ import typer
 
 from redrive.cli.command import command
 from redrive.cli.output import plural, utc
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.cli.values import read_file
 from redrive.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from redrive.doctor.diagnosis import Diagnosis, Suspect
-    from redrive.doctor.queues import Reader
+    from redrive.doctor.diagnosis import Diagnosis, ProblemGroup
+    from redrive.doctor.queues import LogReader
 
 _MAX_SHOWN: Final = 20
 """Maximum number of findings in text output. JSON output has all of them."""
@@ -56,7 +56,7 @@ def register(app: typer.Typer) -> None:
 
 
 def doctor(
-    session: Session, log: Log = None, queue: Whose = None, column: Columns = None, day_first: DayFirst = None
+    session: CliSession, log: Log = None, queue: Whose = None, column: Columns = None, day_first: DayFirst = None
 ) -> int | None:
     """Find endless retry loops and suggest fixes.
 
@@ -68,7 +68,7 @@ def doctor(
     if log is None:
         if queue or column or day_first is not None:
             raise InvalidInput("--queue, --column, --day-first and --month-first require --from", param="from")
-        diagnosis = session.backend().examine()
+        diagnosis = session.backend().diagnose()
     else:
         from redrive.doctor.diagnosis import examine
 
@@ -82,17 +82,19 @@ def doctor(
     return 5 if diagnosis.suspects else 0
 
 
-def _reader(queue: str | None, columns: Sequence[str], day_first: bool | None) -> Reader:
-    from redrive.doctor.queues import Queue, Reader
+def _reader(queue: str | None, columns: Sequence[str], day_first: bool | None) -> LogReader:
+    from redrive.doctor.queues import LogFormat, LogReader
 
-    if queue is not None and queue not in list(Queue):
-        raise InvalidInput(f"queue must be one of {', '.join(Queue)}", param="queue")
+    if queue is not None and queue not in list(LogFormat):
+        raise InvalidInput(f"queue must be one of {', '.join(LogFormat)}", param="queue")
     pairs = [pair.partition("=") for pair in columns]
     if wrong := [name for name, mark, theirs in pairs if not (name and mark and theirs)]:
         raise InvalidInput(
             f"column must be NAME=THEIRS, not {wrong[0]!r}", param="column", hint="for example id=job_ref"
         )
-    return Reader(None if queue is None else Queue(queue), {name: theirs for name, _, theirs in pairs}, day_first)
+    return LogReader(
+        None if queue is None else LogFormat(queue), {name: theirs for name, _, theirs in pairs}, day_first
+    )
 
 
 def _read(name: str) -> bytes:
@@ -108,7 +110,7 @@ def _read(name: str) -> bytes:
     return data
 
 
-def _print_diagnosis(session: Session, diagnosis: Diagnosis, *, own: bool) -> None:
+def _print_diagnosis(session: CliSession, diagnosis: Diagnosis, *, own: bool) -> None:
     from redrive.doctor.timeline import timeline
 
     out = session.out
@@ -136,7 +138,7 @@ def _print_diagnosis(session: Session, diagnosis: Diagnosis, *, own: bool) -> No
         out.note(f"note: {note}")
 
 
-def _title(suspect: Suspect) -> str:
+def _title(suspect: ProblemGroup) -> str:
     delivery = suspect.delivery
     if suspect.of_destination:
         return f"{delivery.destination or 'everything'}: {plural(suspect.alike, 'delivery')}"

@@ -12,7 +12,7 @@ import typer
 from redrive.cli.command import command
 from redrive.cli.options import POLICY, with_options
 from redrive.cli.output import plural
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.cli.values import complete_handler, looks_like_json, read_event, read_instant, read_payload
 from redrive.domain.identity import UNIQUE
 from redrive.domain.identity import delivery_id as delivery_identity
@@ -40,7 +40,7 @@ def register(app: typer.Typer) -> None:
 
 
 def enqueue(
-    session: Session,
+    session: CliSession,
     options: dict[str, Any],
     handler: Annotated[str, _HANDLER],
     payload: Annotated[str, typer.Argument(help="Job payload: JSON, @FILE, or - for stdin", metavar="JSON")] = "null",
@@ -173,13 +173,13 @@ def enqueue(
     return 0
 
 
-def _exceeded_limits(session: Session, deliveries: Sequence[str]) -> list[str] | None:
+def _exceeded_limits(session: CliSession, deliveries: Sequence[str]) -> list[str] | None:
     """Return the scopes whose queue depth limit these accepted deliveries exceeded.
 
     Returns None if the lookup fails, for example with a producer-only role. The deliveries are still accepted.
     """
     try:
-        return session.operations.flagged(deliveries)
+        return session.operations.exceeded_limits(deliveries)
     except RedriveError:
         return None
 
@@ -189,7 +189,7 @@ def _over(gates: list[str] | None) -> str:
     return f" over the queue depth limit of {' and '.join(gates)}" if gates else ""
 
 
-def _handler_hint(session: Session, handlers: list[str]) -> str:
+def _handler_hint(session: CliSession, handlers: list[str]) -> str:
     if session.settings.app is None:
         return "load your application with --app MODULE:ATTR, or pass --allow-unknown and a retry policy"
     known = ", ".join(sorted(handlers)) or "none"
@@ -207,10 +207,10 @@ def _key_of(text: str, param: str) -> Any:
         raise InvalidInput(message, param=param) from None
 
 
-def _refuse_look_alike(session: Session, key: Any, param: str, identities: Callable[[Any], bytes]) -> None:
+def _refuse_look_alike(session: CliSession, key: Any, param: str, identities: Callable[[Any], bytes]) -> None:
     """Reject a string key that looks like a stored key of another type, since it would not be deduplicated."""
     try:
-        found = session.operations.look_alike(key, identities, event=param == "event_id")
+        found = session.operations.find_similar_key(key, identities, event=param == "event_id")
     except RedriveError:
         return  # The ledger is unreadable or the role is producer-only. Submitting reports any real problem.
     if found is None:
@@ -225,7 +225,7 @@ def _refuse_look_alike(session: Session, key: Any, param: str, identities: Calla
     )
 
 
-def _as_published(session: Session, key: Any, body: bytes, content_type: str) -> bytes:
+def _as_published(session: CliSession, key: Any, body: bytes, content_type: str) -> bytes:
     """Return the bytes already published under this event ID if they are equivalent JSON, otherwise ``body``.
 
     This keeps differences in whitespace or key order from causing a conflict.
@@ -247,7 +247,7 @@ def _json_of(key: Any) -> str:
 
 
 def publish(
-    session: Session,
+    session: CliSession,
     event_type: Annotated[str, typer.Argument(help="Event type, such as order.paid", metavar="EVENT_TYPE")],
     payload: Annotated[
         str,

@@ -9,13 +9,13 @@ import typer
 
 from redrive.cli.command import command
 from redrive.cli.output import ago, plural
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.ledger.stats.fleet import Envelopes, EnvelopeView
 
 group = typer.Typer(help="Show the payload versions in use and the workers that decode them.", no_args_is_help=True)
 
 
-def list_(session: Session) -> int | None:
+def list_(session: CliSession) -> int | None:
     """Count unfinished deliveries by handler, payload (envelope) version and policy version.
 
     Also shows the workers that decode each version. You can remove a decoder once no unfinished delivery uses its
@@ -30,7 +30,7 @@ def list_(session: Session) -> int | None:
     if not view.items:
         out.note("there are no unfinished deliveries, and no worker is running")
         return 0
-    pauses = session.operations.pausing.board().pauses
+    pauses = session.operations.pausing.active_pauses().pauses
     paused = {pause.name for pause in pauses if pause.kind in ("all", "handler")}  # "" is the global pause.
     head = ("HANDLER", "ENVELOPE", "POLICY", "WAITING", "LEASED", "HELD", "OLDEST", "DECODED BY")
     out.table(head, [_row(item, paused, view.now_at) for item in view.items], right=("WAITING", "LEASED", "HELD"))

@@ -10,7 +10,7 @@ import typer
 from redrive.cli.command import Reason, WhyNot, Yes, check_reason, command
 from redrive.cli.commands.verify import print_report
 from redrive.cli.output import plural
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 
 group = typer.Typer(help="Move a SQLite ledger to PostgreSQL.", no_args_is_help=True)
 Target = Annotated[str, typer.Option("--to", help="URL of a new or empty PostgreSQL ledger", metavar="URL")]
@@ -19,7 +19,7 @@ LedgerOnly = Annotated[
 ]
 
 
-def _source(session: Session) -> tuple[str, str]:
+def _source(session: CliSession) -> tuple[str, str]:
     """Return the SQLite ledger's URL and environment. ``--ledger`` applies even if the application uses another."""
     settings = session.settings
     if not session.flags.get("ledger") or settings.app is None:
@@ -29,7 +29,7 @@ def _source(session: Session) -> tuple[str, str]:
     return settings.ledger, settings.environment if has_environment else session.load_app(settings.app).environment
 
 
-def copy(session: Session, to: Target, ledger_only: LedgerOnly = False, reason: WhyNot = None) -> int | None:
+def copy(session: CliSession, to: Target, ledger_only: LedgerOnly = False, reason: WhyNot = None) -> int | None:
     """Copy a SQLite ledger to PostgreSQL, and verify the copy.
 
     Stop all workers and producers first. The SQLite ledger becomes read-only, so that no work is lost or run twice. If
@@ -67,7 +67,7 @@ def copy(session: Session, to: Target, ledger_only: LedgerOnly = False, reason: 
     return session.status
 
 
-def reopen(session: Session, reason: Reason, yes: Yes = False) -> int | None:
+def reopen(session: CliSession, reason: Reason, yes: Yes = False) -> int | None:
     """Make a copied SQLite ledger writable again.
 
     Stop using the PostgreSQL copy first. Nothing is copied back: work enqueued on PostgreSQL stays there, and

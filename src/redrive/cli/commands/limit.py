@@ -9,7 +9,7 @@ import typer
 from redrive.cli.command import Reason, WhyNot, command
 from redrive.cli.gates import GATE, at_gate, gate_json, gate_of, gate_text, gates_json
 from redrive.cli.output import Cell, utc
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.config.limits import LIMIT_OPTIONS
 from redrive.config.settings import flag_of
 from redrive.domain.gates import Rate
@@ -26,7 +26,7 @@ def _limit_option(name: str, metavar: str | None = "N") -> Any:
 
 
 def set_(
-    session: Session,
+    session: CliSession,
     options: dict[str, Any],
     rate: Annotated[str | None, _limit_option("rate", None)] = None,
     burst: Annotated[str | None, _limit_option("burst")] = None,
@@ -62,7 +62,7 @@ def set_(
     return 0
 
 
-def clear(session: Session, options: dict[str, Any], reason: WhyNot = None) -> int | None:
+def clear(session: CliSession, options: dict[str, Any], reason: WhyNot = None) -> int | None:
     """Remove a scope's limits, reverting to those in the configuration.
 
     To remove a single limit, set it to none, as in limit set --rate none.
@@ -77,7 +77,7 @@ def clear(session: Session, options: dict[str, Any], reason: WhyNot = None) -> i
 
 
 def unblock(
-    session: Session,
+    session: CliSession,
     options: dict[str, Any],
     reason: Reason,
 ) -> int | None:
@@ -91,7 +91,7 @@ def unblock(
     return 0
 
 
-def list_(session: Session) -> int | None:
+def list_(session: CliSession) -> int | None:
     """List active limits, blocks, pauses and tripped circuit breakers."""
     found = session.backend().limits.list()
     if not session.out.is_table:
@@ -126,7 +126,7 @@ def _value(name: str, text: str) -> Rate | int | None:
     return int(text)
 
 
-def _names(session: Session) -> dict[str, str]:
+def _names(session: CliSession) -> dict[str, str]:
     return session.operations.naming.labels()
 
 

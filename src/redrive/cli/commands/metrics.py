@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from redrive.cli.command import command
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput
 
 Listen = Annotated[
@@ -25,7 +25,7 @@ def register(app: typer.Typer) -> None:
     command(app, "metrics")(metrics)
 
 
-def metrics(session: Session, listen: Listen = None) -> int | None:
+def metrics(session: CliSession, listen: Listen = None) -> int | None:
     """Print Prometheus metrics, or serve them with --listen.
 
     Metrics come from the ledger, so one exporter covers all workers. The endpoint has no authentication and exposes

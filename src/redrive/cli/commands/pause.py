@@ -11,13 +11,13 @@ from redrive.cli.command import Reason, WhyNot, check_reason, command
 from redrive.cli.explain import pause_text
 from redrive.cli.gates import GATE, at_gate, gate_json, gate_of, gate_options, gate_text
 from redrive.cli.output import plural
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.values import duration_us
 from redrive.ledger.records import Count, PauseView
 
 
-class Age(enum.StrEnum):
+class PauseAgeOption(enum.StrEnum):
     """Whether time spent paused counts towards a delivery's maximum age."""
 
     RUN = "run"
@@ -31,7 +31,7 @@ def register(app: typer.Typer) -> None:
 
 
 def pause(
-    session: Session,
+    session: CliSession,
     options: dict[str, Any],
     reason: Reason,
     lasts: Annotated[
@@ -39,9 +39,9 @@ def pause(
         typer.Option("--for", help="Duration of the pause, such as 30m (default: until resumed)", metavar="TIME"),
     ] = None,
     age: Annotated[
-        Age,
+        PauseAgeOption,
         typer.Option("--age", help="Whether paused time counts towards a delivery's maximum age (run) or not (stop)"),
-    ] = Age.RUN,
+    ] = PauseAgeOption.RUN,
     replace: Annotated[
         bool, typer.Option("--replace", help="Atomically replace the existing pause on this scope")
     ] = False,
@@ -60,7 +60,7 @@ def pause(
     gate, _ = gate_of(session, options)
     for_us = None if lasts is None else duration_us(lasts, "for")
     made = session.operations.pausing.pause(
-        gate, reason=reason, actor=session.actor, for_us=for_us, stop_age=age is Age.STOP, replace=replace
+        gate, reason=reason, actor=session.actor, for_us=for_us, stop_age=age is PauseAgeOption.STOP, replace=replace
     )
     if not session.out.is_table:
         session.out.document(gate_json(session, made))
@@ -72,7 +72,7 @@ def pause(
 
 
 def resume(
-    session: Session,
+    session: CliSession,
     options: dict[str, Any],
     reason: WhyNot = None,
     dry_run: Annotated[
@@ -116,7 +116,7 @@ def resume(
     session.out.line(f"{gate_text(ended.kind, ended.name, names)} is not paused any more")
     if ambiguous is None or ambiguous.count or ambiguous.more:
         _report_ambiguous(session, gate, ambiguous, "will now be retried")
-    left = pausing.board().pauses
+    left = pausing.active_pauses().pauses
     if left and gate != Gate(GateKind.ALL) and any(one.kind == "all" for one in left):
         session.out.warn("everything is still paused: redrive resume --all --reason over")
     elif left:
@@ -128,7 +128,7 @@ def _count_json(ambiguous: Count | None) -> dict[str, Any] | None:
     return None if ambiguous is None else ambiguous.as_dict()
 
 
-def _report_ambiguous(session: Session, gate: Gate, ambiguous: Count | None, then: str) -> None:
+def _report_ambiguous(session: CliSession, gate: Gate, ambiguous: Count | None, then: str) -> None:
     """Report how many waiting deliveries in the scope could take effect twice."""
     if not session.out.is_table:
         session.out.document({"in_doubt": _count_json(ambiguous)})

@@ -27,9 +27,9 @@ from redrive.cli.commands.redrive_output import (
 )
 from redrive.cli.filters import After
 from redrive.cli.output import plural, utc, when
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.domain.release import State
+from redrive.domain.release import ReplayState
 from redrive.domain.values import utc_us
 from redrive.ledger.records import span
 
@@ -40,7 +40,7 @@ Digest = Annotated[
 ]
 
 
-def create(session: Session, options: dict[str, Any], deliveries: Ids = None, reason: Mended = None) -> int | None:
+def create(session: CliSession, options: dict[str, Any], deliveries: Ids = None, reason: Mended = None) -> int | None:
     """Save a fixed set of dead letters as a replay plan, without sending anything.
 
     Shows which deliveries are included and why others are excluded. Without --reason, this is only a preview. A large
@@ -50,7 +50,7 @@ def create(session: Session, options: dict[str, Any], deliveries: Ids = None, re
     """
     plans, how = session.backend().plans, pacing(options)
     chosen = selection(session, options, deliveries)
-    found = plans.look(chosen, actor=session.actor)
+    found = plans.preview(chosen, actor=session.actor)
     if session.out.is_table:
         show_survey(session, found, how)
         show_sample(session, found.sample)
@@ -73,7 +73,7 @@ def create(session: Session, options: dict[str, Any], deliveries: Ids = None, re
 
 
 def list_(
-    session: Session,
+    session: CliSession,
     limit: Annotated[int, typer.Option("--limit", help="Maximum number of results", min=1, max=1000)] = 50,
 ) -> int | None:
     """List replay plans, newest first."""
@@ -88,7 +88,9 @@ def list_(
     rows = [
         (
             view.id,
-            "awaits approval" if view.awaits_approval and view.standing(now) is State.PLANNED else view.standing(now),
+            "awaits approval"
+            if view.awaits_approval and view.standing(now) is ReplayState.PLANNED
+            else view.standing(now),
             *(f"{count:,}" if count else "·" for count in (view.selected, view.delivered, view.failed, view.skipped)),
             view.author,
             view.reason,
@@ -101,7 +103,7 @@ def list_(
     return 0
 
 
-def show(session: Session, redrive: Redrive) -> int | None:
+def show(session: CliSession, redrive: Redrive) -> int | None:
     """Show a replay plan as it was created, for review before approval."""
     view = session.backend().plans.show(redrive)
     if not session.out.is_table:
@@ -151,7 +153,7 @@ def show(session: Session, redrive: Redrive) -> int | None:
 
 
 def items(
-    session: Session,
+    session: CliSession,
     redrive: Redrive,
     after: After = None,
     limit: Annotated[int, typer.Option("--limit", help="Maximum number of results", min=1, max=1000)] = 50,
@@ -180,7 +182,7 @@ def items(
     return 0
 
 
-def diff(session: Session, redrive: Redrive) -> int | None:
+def diff(session: CliSession, redrive: Redrive) -> int | None:
     """Show what has changed since a plan was created. Reads every dead letter in the plan."""
     found = session.backend().plans.diff(redrive, actor=session.actor)
     if not session.out.is_table:
@@ -197,7 +199,7 @@ def diff(session: Session, redrive: Redrive) -> int | None:
     return 0
 
 
-def approve(session: Session, redrive: Redrive, reason: Reason, digest: Digest = None) -> int | None:
+def approve(session: CliSession, redrive: Redrive, reason: Reason, digest: Digest = None) -> int | None:
     """Approve another person's replay plan.
 
     The approval covers only the plan's deliveries, at its rate, until it expires.
@@ -208,7 +210,7 @@ def approve(session: Session, redrive: Redrive, reason: Reason, digest: Digest =
     return 0
 
 
-def reject(session: Session, redrive: Redrive, reason: Reason) -> int | None:
+def reject(session: CliSession, redrive: Redrive, reason: Reason) -> int | None:
     """Reject a replay plan, leaving its dead letters unchanged."""
     check_reason(reason)
     view = session.backend().plans.reject(redrive, reason=reason, actor=session.actor)
@@ -217,7 +219,7 @@ def reject(session: Session, redrive: Redrive, reason: Reason) -> int | None:
 
 
 def rules(
-    session: Session,
+    session: CliSession,
     approve_over: Annotated[
         str | None,
         typer.Option(
@@ -237,7 +239,7 @@ def rules(
     if approve_over is not None:
         check_reason(reason or "")
         most = RecoveryRules.parse({"approve_over": int(approve_over) if approve_over.isdecimal() else approve_over})
-        plans.approve_over(most.approve_over, reason=reason or "", actor=session.actor)
+        plans.set_approval_threshold(most.approve_over, reason=reason or "", actor=session.actor)
     over = plans.rules().approve_over
     if not session.out.is_table:
         session.out.document({"approve_over": over})

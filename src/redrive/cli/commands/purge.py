@@ -8,10 +8,10 @@ import typer
 
 from redrive.cli.command import WhyNot, command
 from redrive.cli.output import plural
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput
 from redrive.ledger.limits import gate_names
-from redrive.ledger.tables.retention import ENDED, Purged
+from redrive.ledger.tables.retention import ENDED, PurgeCounts
 
 DryRun = Annotated[
     bool, typer.Option("--dry-run", help="Count the deliveries that would be deleted, without deleting them")
@@ -27,7 +27,7 @@ def register(app: typer.Typer) -> None:
     command(app, "purge", settings=("retention", "actor"))(purge)
 
 
-def purge(session: Session, dry_run: DryRun = False, limit: Limit = None, reason: WhyNot = None) -> int | None:
+def purge(session: CliSession, dry_run: DryRun = False, limit: Limit = None, reason: WhyNot = None) -> int | None:
     """Delete finished deliveries past their retention period.
 
     Uses the retention setting, which workers also apply about once an hour. Safe while workers run. Open dead letters
@@ -58,14 +58,14 @@ def purge(session: Session, dry_run: DryRun = False, limit: Limit = None, reason
     return 0
 
 
-def _report_no_retention(session: Session) -> None:
+def _report_no_retention(session: CliSession) -> None:
     if session.out.is_table:
         session.out.line("nothing would be deleted: retention is not set")
     else:
-        session.out.document({**Purged(dry_run=True).as_dict(), "rules": None})
+        session.out.document({**PurgeCounts(dry_run=True).as_dict(), "rules": None})
 
 
-def _summary(done: Purged) -> str:
+def _summary(done: PurgeCounts) -> str:
     each = [f"{getattr(done, end.label):,} {end.label}" for end in ENDED if getattr(done, end.label)]
     text = plural(done.deliveries, "delivery") + (f" ({', '.join(each)})" if each else "")
     if done.events:

@@ -12,7 +12,7 @@ from redrive.bridge.adapters import open_broker
 from redrive.bridge.definitions import definitions, iam_policy
 from redrive.bridge.settings import QueueSettings
 from redrive.cli.command import command
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput, NotFound
 
 group = typer.Typer(help="Set up queues on RabbitMQ, SQS and Redis.", no_args_is_help=True)
@@ -27,7 +27,7 @@ Definitions = Annotated[
 Iam = Annotated[bool, typer.Option("--iam", help="Print the IAM policy for an SQS queue, and create nothing")]
 
 
-def setup(session: Session, name: Name, show_definitions: Definitions = False, iam: Iam = False) -> int | None:
+def setup(session: CliSession, name: Name, show_definitions: Definitions = False, iam: Iam = False) -> int | None:
     """Create a queue and its dead-letter queue on the broker.
 
     Idempotent: only the missing parts are created.
@@ -59,7 +59,7 @@ def setup(session: Session, name: Name, show_definitions: Definitions = False, i
     return 0
 
 
-def _find(session: Session, name: str) -> QueueSettings:
+def _find(session: CliSession, name: str) -> QueueSettings:
     """Find a queue in the configuration file, or else in the application."""
     queues = session.settings.queues or {}
     if name not in queues:

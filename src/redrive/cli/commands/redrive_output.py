@@ -12,12 +12,12 @@ from redrive.cli.bulk import read_ids
 from redrive.cli.commands.dead import FILTERS, dead_filter
 from redrive.cli.commands.dead import Ids as Ids
 from redrive.cli.output import ago, plural, utc, when
-from redrive.cli.session import Session
-from redrive.domain.delivery import Cause
-from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, Verdict
+from redrive.cli.session import CliSession
+from redrive.domain.delivery import DeadLetterCause
+from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, EffectVerdict
 from redrive.domain.gates import Rate
-from redrive.domain.recovery import ATTEMPTS, MAX_GENERATIONS, LeftOut
-from redrive.domain.release import CANARY, HALT_PERCENT, State
+from redrive.domain.recovery import ATTEMPTS, MAX_GENERATIONS, ExclusionReason
+from redrive.domain.release import CANARY, HALT_PERCENT, ReplayState
 from redrive.domain.text import tenants_text
 from redrive.errors import InvalidInput
 from redrive.ledger.records import span
@@ -25,30 +25,38 @@ from redrive.ledger.records import span
 if TYPE_CHECKING:
     from redrive.ledger.tables.redrives import RedriveView
     from redrive.recovery.plans import Pacing
-    from redrive.recovery.preview import Selection, Survey
+    from redrive.recovery.preview import PlanPreview, Selection
 
 WHY: Final[Mapping[str, str]] = {
-    LeftOut.APPLIED: "took effect",
-    LeftOut.IN_DOUBT: "may have taken effect and cannot be deduplicated: check them, then pass --allow-in-doubt",
-    LeftOut.ELSEWHERE: "are in another replay: find it with redrive plan list, then run or end it",
-    LeftOut.DESTINATION_DISABLED: "have a disabled destination: redrive destination enable NAME",
-    LeftOut.PAUSED: "are paused: for details, see redrive why",
-    LeftOut.GENERATIONS_SPENT: (
+    ExclusionReason.APPLIED: "took effect",
+    ExclusionReason.IN_DOUBT: (
+        "may have taken effect and cannot be deduplicated: check them, then pass --allow-in-doubt"
+    ),
+    ExclusionReason.ELSEWHERE: "are in another replay: find it with redrive plan list, then run or end it",
+    ExclusionReason.DESTINATION_DISABLED: "have a disabled destination: redrive destination enable NAME",
+    ExclusionReason.PAUSED: "are paused: for details, see redrive why",
+    ExclusionReason.GENERATIONS_SPENT: (
         f"were already replayed {MAX_GENERATIONS} times: an admin can allow more with --generations"
     ),
-    LeftOut.NO_WORKER: "have a handler or payload version that no running worker supports: start one that does",
-    LeftOut.UNDER_WAY: "are still waiting or running: to skip their backoff, run redrive retry with the same IDs",
-    LeftOut.DELIVERED: "were delivered",
-    LeftOut.CLOSED: "were cancelled or discarded",
-    LeftOut.POSSIBLE_COPY: "may have been imported twice: to replay them, select them with --category possible_copy",
-    LeftOut.TASK_EXPIRED: "are expired Celery tasks, which Celery would discard",
-    LeftOut.UNKNOWN_ORIGIN: "failed in an unknown or unconfigured queue: update [queues], then import again",
-    LeftOut.DESTINATION_REMOVED: "have a destination that was removed",
-    LeftOut.NOT_DELIVERED: "have not been delivered",
-    LeftOut.UNSUBSCRIBED: "have an event type that the destination does not subscribe to",
-    LeftOut.ALREADY_SENT: "already have a delivery to this destination",
-    LeftOut.ALREADY_RECEIVED: "were sent to this URL by another destination: to repeat them, pass --include-received",
-    LeftOut.PAYLOAD_DELETED: "have a payload that ledger retention has deleted",
+    ExclusionReason.NO_WORKER: "have a handler or payload version that no running worker supports: start one that does",
+    ExclusionReason.UNDER_WAY: (
+        "are still waiting or running: to skip their backoff, run redrive retry with the same IDs"
+    ),
+    ExclusionReason.DELIVERED: "were delivered",
+    ExclusionReason.CLOSED: "were cancelled or discarded",
+    ExclusionReason.POSSIBLE_COPY: (
+        "may have been imported twice: to replay them, select them with --category possible_copy"
+    ),
+    ExclusionReason.TASK_EXPIRED: "are expired Celery tasks, which Celery would discard",
+    ExclusionReason.UNKNOWN_ORIGIN: "failed in an unknown or unconfigured queue: update [queues], then import again",
+    ExclusionReason.DESTINATION_REMOVED: "have a destination that was removed",
+    ExclusionReason.NOT_DELIVERED: "have not been delivered",
+    ExclusionReason.UNSUBSCRIBED: "have an event type that the destination does not subscribe to",
+    ExclusionReason.ALREADY_SENT: "already have a delivery to this destination",
+    ExclusionReason.ALREADY_RECEIVED: (
+        "were sent to this URL by another destination: to repeat them, pass --include-received"
+    ),
+    ExclusionReason.PAYLOAD_DELETED: "have a payload that ledger retention has deleted",
 }
 _SKIPPED: Final[Mapping[str, str]] = {
     "took_effect": "confirmed as applied since planning",
@@ -61,9 +69,9 @@ _SKIPPED: Final[Mapping[str, str]] = {
     "purged": "deleted by ledger retention, along with its outcome",
 }
 _VERDICTS: Final[Mapping[str, str]] = {
-    Verdict.NONE: "safe: it has not taken effect",
-    Verdict.IN_DOUBT: "in doubt: it may have taken effect",
-    Verdict.APPLIED: "applied: it took effect",
+    EffectVerdict.NONE: "safe: it has not taken effect",
+    EffectVerdict.IN_DOUBT: "in doubt: it may have taken effect",
+    EffectVerdict.APPLIED: "applied: it took effect",
     Ambiguity.IDEMPOTENT: "safe: the handler is idempotent",
     Ambiguity.ERROR_RESPONSE: "in doubt: the receiver returned an error",
 }
@@ -115,7 +123,7 @@ Wait = Annotated[
 
 
 def selection(
-    session: Session,
+    session: CliSession,
     options: Mapping[str, Any],
     deliveries: list[str] | None,
     *,
@@ -160,7 +168,7 @@ def attended() -> bool:
     return sys.stdin.isatty()
 
 
-def show_survey(session: Session, found: Survey, how: Pacing) -> None:
+def show_survey(session: CliSession, found: PlanPreview, how: Pacing) -> None:
     """Print a replay preview: the included deliveries, and the reasons for leaving others out."""
     out, now = session.out, session.now()
     names = session.operations.destination_names()
@@ -186,7 +194,7 @@ def show_survey(session: Session, found: Survey, how: Pacing) -> None:
     else:
         out.line("nothing would be replayed", style="bold")
     safe = sum(group.in_doubt for group in found.groups if group.recognised)
-    if Cause.IMPORTED in found.causes:
+    if DeadLetterCause.IMPORTED in found.causes:
         out.note(f"in doubt: {found.in_doubt - safe:,} may have taken effect, so they may be processed twice")
     elif unsafe := found.in_doubt - max(safe, found.ambiguities.get(Ambiguity.ERROR_RESPONSE, 0)):
         out.note(
@@ -200,7 +208,7 @@ def show_survey(session: Session, found: Survey, how: Pacing) -> None:
         out.note(f"safe: {safe:,} may have taken effect, but their receivers have detected duplicates before")
     for why, count in found.left_out.items():
         out.note(f"excluded: {count:,} that {WHY.get(why, why)}")
-        if why == LeftOut.APPLIED and found.applied:
+        if why == ExclusionReason.APPLIED and found.applied:
             these = "them" if count == len(found.applied) else f"the first {len(found.applied)} of them"
             named = " ".join(found.applied)
             out.note(f"close {these}: redrive dead discard {named} --resolved applied --reason ...")
@@ -208,7 +216,7 @@ def show_survey(session: Session, found: Survey, how: Pacing) -> None:
         out.note(f"since they were dead-lettered: {evidence.text}")
 
 
-def show_resend(session: Session, preview: Mapping[str, Any], rate: Rate, *, backfill: bool) -> None:
+def show_resend(session: CliSession, preview: Mapping[str, Any], rate: Rate, *, backfill: bool) -> None:
     """Print the preview of a resend, given in its stored form."""
     out, names, count = session.out, session.operations.destination_names(), preview["selected"]
     rows = [
@@ -233,13 +241,13 @@ def show_resend(session: Session, preview: Mapping[str, Any], rate: Rate, *, bac
         out.note(f"excluded: {excluded:,} that {WHY.get(why, why)}")
 
 
-def show_sample(session: Session, deliveries: Sequence[str], planned_at: int | None = None) -> None:
+def show_sample(session: CliSession, deliveries: Sequence[str], planned_at: int | None = None) -> None:
     """Print a plan's sample (the newest, the oldest and an ambiguous delivery) and whether each is safe to replay."""
-    from redrive.ledger.queries.filters import DeadFilter
+    from redrive.ledger.queries.filters import DeadLetterFilter
 
     now, names = session.now(), session.operations.destination_names()
     until = None if planned_at is None else planned_at + 1
-    letters = session.operations.dead(DeadFilter(deliveries=deliveries, state=None, until=until)).items
+    letters = session.operations.dead_letters(DeadLetterFilter(deliveries=deliveries, state=None, until=until)).items
     latest = {letter.delivery: letter for letter in reversed(letters)}  # Keep the newest generation of each.
     rows = [
         (
@@ -259,20 +267,20 @@ def sentence(view: RedriveView, now: int) -> str:
     """Summarize a replay's state in one line."""
     progress, state = view.progress, view.standing(now)
     what = f"{view.id}: {plural(view.selected, 'delivery')}"
-    if view.awaits_approval and state is State.PLANNED:
+    if view.awaits_approval and state is ReplayState.PLANNED:
         return f"{what}, awaiting a second person's approval until {utc(view.expires_at)}"
-    if state is State.PLANNED:
+    if state is ReplayState.PLANNED:
         return f"{what}, ready to start until {utc(view.expires_at)}"
-    if state is State.HALTED:
+    if state is ReplayState.HALTED:
         return f"{what}, halted by {view.decided_by}: {view.decided_why}; {progress.to_go:,} not sent"
-    if state is State.RELEASING:
+    if state is ReplayState.RELEASING:
         return f"{what}, replaying at {view.pace}: {progress.released + progress.skipped:,} so far"
-    if state is State.DONE:
+    if state is ReplayState.DONE:
         return f"{what}, done: {progress.delivered:,} were delivered"
     return f"{what}, {state}: {progress.to_go:,} not sent" + ("" if view.is_resend else " and still dead-lettered")
 
 
-def _status(session: Session, view: RedriveView) -> str:
+def _status(session: CliSession, view: RedriveView) -> str:
     """Summarize a replay like :func:`sentence`, but name any obstacles instead of a rate that it cannot reach."""
     obstacles = session.backend().releases.obstacles(view.id)
     if not obstacles:
@@ -280,7 +288,7 @@ def _status(session: Session, view: RedriveView) -> str:
     return f"{view.id}: {plural(view.selected, 'delivery')}, delayed: {'; '.join(one.text for one in obstacles)}"
 
 
-def acknowledge(session: Session, view: RedriveView, text: str | None = None) -> None:
+def acknowledge(session: CliSession, view: RedriveView, text: str | None = None) -> None:
     """Report a change to a replay with ``text``, by default its status, or as a document in the JSON modes."""
     if session.out.is_table:
         session.out.tell(text or _status(session, view))
@@ -297,7 +305,7 @@ def totals(view: RedriveView) -> str:
     )
 
 
-def show_report(session: Session, view: RedriveView) -> None:
+def show_report(session: CliSession, view: RedriveView) -> None:
     """Print a replay's progress and the reasons for failed and skipped deliveries."""
     out, now = session.out, session.now()
     out.line(totals(view), style="bold")
@@ -321,7 +329,7 @@ def show_report(session: Session, view: RedriveView) -> None:
         out.note("deliveries that failed again are new dead letters and will not be retried; see: redrive dead list")
     if view.may_resume(now):
         out.note(f"to continue after fixing the cause: redrive release resume {view.id} --reason ...")
-    elif view.state is State.HALTED:
+    elif view.state is ReplayState.HALTED:
         out.note(
             "its approval has expired; create a new plan for the rest, and end this one: redrive release end "
             f"{view.id} --reason ..."
@@ -332,7 +340,7 @@ def _why(why: str) -> str:
     return _SKIPPED.get(why, why)
 
 
-def document(session: Session, view: RedriveView) -> dict[str, Any]:
+def document(session: CliSession, view: RedriveView) -> dict[str, Any]:
     """Return a replay and its report as a JSON object."""
     reasons = [reason.as_dict() for reason in session.backend().releases.reasons(view.id)]
     progress = view.progress
@@ -343,7 +351,7 @@ def document(session: Session, view: RedriveView) -> dict[str, Any]:
 
 def status_of(view: RedriveView) -> int:
     """Return the exit code: 0 if all were delivered, 8 if unfinished, 5 for failures, skips or an automatic halt."""
-    if view.failed or (view.state is State.HALTED and view.decided_by == "redrive"):
+    if view.failed or (view.state is ReplayState.HALTED and view.decided_by == "redrive"):
         return 5
     if view.progress.under_way or not view.state.over:
         return 8

@@ -12,9 +12,9 @@ from rich.text import Text
 
 from redrive.cli.command import Yes, command
 from redrive.cli.output import Output
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput
-from redrive.rehearsal.report import Report, Result, Status
+from redrive.rehearsal.report import RehearsalReport, RehearsalResult, RehearsalStatus
 
 Destination = Annotated[
     str | None,
@@ -26,10 +26,10 @@ Destination = Annotated[
 ]
 Junit = Annotated[Path | None, typer.Option("--junit", help="Also write the checklist as JUnit XML", metavar="FILE")]
 _MARKS: Final = {
-    Status.PASSED: ("PASS", "green"),
-    Status.FAILED: ("FAIL", "bold red"),
-    Status.INCONCLUSIVE: ("WARN", "yellow"),
-    Status.SKIPPED: ("SKIP", "bright_black"),
+    RehearsalStatus.PASSED: ("PASS", "green"),
+    RehearsalStatus.FAILED: ("FAIL", "bold red"),
+    RehearsalStatus.INCONCLUSIVE: ("WARN", "yellow"),
+    RehearsalStatus.SKIPPED: ("SKIP", "bright_black"),
 }
 
 
@@ -39,7 +39,7 @@ def register(app: typer.Typer) -> None:
     command(app, "rehearse", settings=settings)(rehearse)
 
 
-def rehearse(session: Session, destination: Destination = None, junit: Junit = None, yes: Yes = False) -> int | None:
+def rehearse(session: CliSession, destination: Destination = None, junit: Junit = None, yes: Yes = False) -> int | None:
     """Rehearse an outage and its recovery on your ledger.
 
     Tests retries, dead letters, replay and worker failures with your mechanism and approval rules. The rehearsal uses
@@ -56,14 +56,14 @@ def rehearse(session: Session, destination: Destination = None, junit: Junit = N
     session.status = 0 if report.ok else 1
     _write(junit, report.as_junit())
     if out.is_table:
-        counts = ", ".join(f"{report.count(status)} {status}" for status in Status if report.count(status))
+        counts = ", ".join(f"{report.count(status)} {status}" for status in RehearsalStatus if report.count(status))
         out.line(f"{counts} in {report.duration_us / 1e6:.1f} s", style="green" if report.ok else "bold red")
     else:
         out.document(report.as_dict())
     return session.status
 
 
-def _rehearse(session: Session) -> Report:
+def _rehearse(session: CliSession) -> RehearsalReport:
     from redrive.rehearsal import checklist
 
     app = session.app(handlers=True)  # the application may set the mechanism and the approval rules
@@ -72,7 +72,7 @@ def _rehearse(session: Session) -> Report:
     return checklist.rehearse(app, session.actor, partial(_show, session.out), session.out.note)
 
 
-def _send_twice(session: Session, name: str, *, yes: bool) -> Report:
+def _send_twice(session: CliSession, name: str, *, yes: bool) -> RehearsalReport:
     from redrive.rehearsal.deduplication import send_twice
     from redrive.webhooks.url import parse_url
 
@@ -84,7 +84,7 @@ def _send_twice(session: Session, name: str, *, yes: bool) -> Report:
     return send_twice(app, destination, session.actor, partial(_show, session.out))
 
 
-def _show(out: Output, result: Result) -> None:
+def _show(out: Output, result: RehearsalResult) -> None:
     if not out.is_table:
         return
     mark, style = _MARKS[result.status]

@@ -23,7 +23,7 @@ from redrive.cli.commands.redrive_output import (
     status_of,
 )
 from redrive.cli.output import plural
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.cli.values import read_seconds
 from redrive.domain.gates import Rate
 from redrive.errors import InvalidInput
@@ -35,7 +35,7 @@ group = typer.Typer(help="Start, watch, halt or resume a planned replay.", no_ar
 Some = Annotated[str | None, typer.Argument(help="Replay ID (rdr_...); omit with --all", metavar="[ID]")]
 
 
-def start(session: Session, redrive: Redrive) -> int | None:
+def start(session: CliSession, redrive: Redrive) -> int | None:
     """Start a planned replay.
 
     Returns immediately. Running workers, or redrive release watch, requeue the deliveries at the planned rate.
@@ -46,7 +46,7 @@ def start(session: Session, redrive: Redrive) -> int | None:
     return 0
 
 
-def watch(session: Session, redrive: Redrive, wait: Wait = "1m") -> int | None:
+def watch(session: CliSession, redrive: Redrive, wait: Wait = "1m") -> int | None:
     """Show a replay's progress and keep it advancing until it finishes.
 
     Ctrl-C stops watching without halting the replay. Exits with 5 if deliveries failed again or were not sent, or if
@@ -56,7 +56,7 @@ def watch(session: Session, redrive: Redrive, wait: Wait = "1m") -> int | None:
     return INTERRUPTED if stopped else status_of(view)
 
 
-def follow(session: Session, view: RedriveView, wait_s: float) -> int:
+def follow(session: CliSession, view: RedriveView, wait_s: float) -> int:
     """Watch a replay that the command has just created, or explain how to get it approved. Return the exit code."""
     if not view.awaits_approval:
         view, stopped = watched(session, view.id, wait_s, halt=True)
@@ -70,7 +70,7 @@ def follow(session: Session, view: RedriveView, wait_s: float) -> int:
     return 8
 
 
-def watched(session: Session, redrive: str, wait_s: float, *, halt: bool = False) -> tuple[RedriveView, bool]:
+def watched(session: CliSession, redrive: str, wait_s: float, *, halt: bool = False) -> tuple[RedriveView, bool]:
     """Watch a replay and print its report. Ctrl-C halts the replay if ``halt`` is true.
 
     Returns the replay and whether Ctrl-C was pressed.
@@ -100,7 +100,7 @@ def watched(session: Session, redrive: str, wait_s: float, *, halt: bool = False
 
 
 def halt(
-    session: Session,
+    session: CliSession,
     reason: Reason,
     redrive: Some = None,
     every: Annotated[bool, typer.Option("--all", help="Halt all running replays")] = False,
@@ -134,7 +134,7 @@ def halt(
 
 
 def resume(
-    session: Session,
+    session: CliSession,
     redrive: Redrive,
     reason: Reason,
     rate: Annotated[
@@ -152,7 +152,7 @@ def resume(
 
 
 def set_rate(
-    session: Session,
+    session: CliSession,
     redrive: Redrive,
     rate: Annotated[str, typer.Argument(help="New replay rate, such as 4/s or 100/min")],
     reason: Reason,
@@ -164,7 +164,7 @@ def set_rate(
     return 0
 
 
-def end(session: Session, redrive: Redrive, reason: Reason) -> int | None:
+def end(session: CliSession, redrive: Redrive, reason: Reason) -> int | None:
     """End a replay permanently. Unsent deliveries remain dead letters and can join another plan."""
     check_reason(reason)
     view = session.backend().releases.end(redrive, reason=reason, actor=session.actor)
@@ -172,7 +172,7 @@ def end(session: Session, redrive: Redrive, reason: Reason) -> int | None:
     return 0
 
 
-def report(session: Session, redrive: Redrive) -> int | None:
+def report(session: CliSession, redrive: Redrive) -> int | None:
     """Show a replay's results and failure reasons.
 
     Exits with 0 if everything was delivered, 8 if the replay has not finished, and 5 if deliveries failed again or were

@@ -20,9 +20,9 @@ from redrive.cli.commands.redrive_output import (
 )
 from redrive.cli.commands.release import follow
 from redrive.cli.output import plural
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.cli.values import read_seconds
-from redrive.ledger.queries.criteria import PARAMETERS, DeadFilter
+from redrive.ledger.queries.criteria import PARAMETERS, DeadLetterFilter
 
 
 def register(app: typer.Typer) -> None:
@@ -31,7 +31,7 @@ def register(app: typer.Typer) -> None:
 
 
 def replay(
-    session: Session,
+    session: CliSession,
     options: dict[str, Any],
     deliveries: Ids = None,
     reason: Mended = None,
@@ -54,7 +54,7 @@ def replay(
     how, waits_s = pacing(options), read_seconds(wait, "wait")
     plans = session.backend().plans
     chosen = selection(session, options, deliveries)
-    found = plans.look(chosen, actor=session.actor)
+    found = plans.preview(chosen, actor=session.actor)
     if session.out.is_table:
         show_survey(session, found, how)
         if not deliveries:
@@ -73,7 +73,7 @@ def replay(
     return follow(session, view, waits_s) or (5 if found.left_out else 0)
 
 
-def _suggest_retry(session: Session, filters: DeadFilter, options: dict[str, Any]) -> None:
+def _suggest_retry(session: CliSession, filters: DeadLetterFilter, options: dict[str, Any]) -> None:
     """Print the equivalent ``retry`` command if matching deliveries are still waiting."""
     from redrive.recovery.bulk_selection import still_waiting
 

@@ -12,10 +12,10 @@ from redrive.cli.commands.redrive_output import PACING, Wait, pacing, show_resen
 from redrive.cli.commands.release import follow
 from redrive.cli.filters import LIST_FILTERS, filter_option
 from redrive.cli.output import plural
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, read_seconds
 from redrive.domain.instants import read_past
-from redrive.domain.recovery import LeftOut
+from redrive.domain.recovery import ExclusionReason
 
 _OPTIONS: Final = {
     "destination": filter_option(
@@ -32,7 +32,7 @@ def register(app: typer.Typer) -> None:
 
 
 def resend(
-    session: Session,
+    session: CliSession,
     options: dict[str, Any],
     deliveries: Annotated[
         list[str] | None,
@@ -86,8 +86,12 @@ def resend(
         doubts_settled=doubts_settled,
     )
     plans = session.backend().plans
-    found = plans.look(chosen, actor=session.actor)
-    expected = {LeftOut.ALREADY_SENT, LeftOut.ALREADY_RECEIVED, LeftOut.UNSUBSCRIBED} if backfill else set()
+    found = plans.preview(chosen, actor=session.actor)
+    expected = (
+        {ExclusionReason.ALREADY_SENT, ExclusionReason.ALREADY_RECEIVED, ExclusionReason.UNSUBSCRIBED}
+        if backfill
+        else set()
+    )
     status = 5 if reason is not None and found.left_out.keys() - expected else 0
     if session.out.is_table:
         show_resend(session, found.as_dict(), how.rate, backfill=backfill)

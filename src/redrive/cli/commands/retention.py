@@ -9,7 +9,7 @@ import typer
 from redrive.cli.command import command
 from redrive.cli.commands.sweep_output import print_impact
 from redrive.cli.output import plural
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.errors import Conflict
 
 group = typer.Typer(help="Draft, check and install cleanup policies for your tables.", no_args_is_help=True)
@@ -25,7 +25,7 @@ _Database = Annotated[
 
 
 def suggest(
-    session: Session,
+    session: CliSession,
     table: Annotated[str, typer.Argument(help="The table to clean up, optionally as SCHEMA.TABLE", metavar="TABLE")],
     database: Annotated[
         str | None,
@@ -44,7 +44,7 @@ def suggest(
 
 
 def check(
-    session: Session,
+    session: CliSession,
     policy: Annotated[
         str | None, typer.Argument(help="Cleanup policy to check (default: all)", metavar="POLICY")
     ] = None,
@@ -80,7 +80,7 @@ def check(
 
 
 def install(
-    session: Session,
+    session: CliSession,
     sql: _Sql = False,
     database: _Database = None,
     forget: Annotated[
@@ -110,7 +110,7 @@ def install(
 
 
 def uninstall(
-    session: Session,
+    session: CliSession,
     sql: _Sql = False,
     database: _Database = None,
     force: Annotated[
@@ -147,7 +147,7 @@ def uninstall(
     return 0
 
 
-def _print_sql(session: Session, script: str) -> int:
+def _print_sql(session: CliSession, script: str) -> int:
     if session.out.is_table:
         session.out.raw(script.rstrip("\n") or "-- Nothing to change.")
     else:

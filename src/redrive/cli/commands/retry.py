@@ -10,7 +10,7 @@ import typer
 from redrive.cli.bulk import Ids, confirm_and_apply, select
 from redrive.cli.command import Yes, command
 from redrive.cli.filters import LIST_FILTERS
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 
 Reason = Annotated[
     str | None, typer.Option("--reason", help="Explanation for the audit log; omit for a preview", metavar="TEXT")
@@ -26,7 +26,7 @@ def register(app: typer.Typer) -> None:
 
 
 def retry(
-    session: Session,
+    session: CliSession,
     options: dict[str, Any],
     deliveries: Ids = None,
     reason: Reason = None,

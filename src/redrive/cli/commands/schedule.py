@@ -8,7 +8,7 @@ import typer
 
 from redrive.cli.command import Reason, WhyNot, check_reason, command
 from redrive.cli.output import Cell, plural, utc, when
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.cli.values import read_instant
 from redrive.domain.timing import Cron
 from redrive.scheduling.schedules import OccurrenceView, ScheduleView
@@ -24,12 +24,12 @@ Fail = Annotated[
 Limit = Annotated[int, typer.Option("--limit", "-n", help="Maximum number of results", min=1, max=1000, metavar="N")]
 
 
-def _schedules(session: Session) -> SchedulesProtocol:
+def _schedules(session: CliSession) -> SchedulesProtocol:
     """Return the schedules, including the application's that no worker has registered in the ledger yet."""
     return session.backend(handlers=True).schedules
 
 
-def list_(session: Session, fail: Fail = False) -> int | None:
+def list_(session: CliSession, fail: Fail = False) -> int | None:
     """List schedules with their next due time and last result."""
     found = _schedules(session).list()
     now = session.now()
@@ -49,7 +49,7 @@ def list_(session: Session, fail: Fail = False) -> int | None:
     return status
 
 
-def next_(session: Session, name: Name, limit: Limit = 10) -> int | None:
+def next_(session: CliSession, name: Name, limit: Limit = 10) -> int | None:
     """Show a schedule's upcoming run times, in UTC and in its own time zone."""
     schedules = _schedules(session)
     timing, due = schedules.timing(name), schedules.next(name, limit)
@@ -65,7 +65,7 @@ def next_(session: Session, name: Name, limit: Limit = 10) -> int | None:
 
 
 def run(
-    session: Session,
+    session: CliSession,
     name: Name,
     at: Annotated[
         str | None,
@@ -94,7 +94,7 @@ def run(
 
 
 def backfill(
-    session: Session,
+    session: CliSession,
     name: Name,
     since: Annotated[
         str, typer.Option("--from", help="Start of the period to backfill, as a timestamp", metavar="TIME")
@@ -117,20 +117,20 @@ def backfill(
     return 0
 
 
-def pause(session: Session, name: Name, reason: Reason) -> int | None:
+def pause(session: CliSession, name: Name, reason: Reason) -> int | None:
     """Pause a schedule. A run in progress is allowed to finish."""
     check_reason(reason)
     _print_state(session, _schedules(session).pause(name, reason=reason, actor=session.actor))
     return 0
 
 
-def resume(session: Session, name: Name, reason: WhyNot = None) -> int | None:
+def resume(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
     """Resume a paused schedule. To run the times skipped during the pause, use schedule backfill."""
     _print_state(session, _schedules(session).resume(name, reason=reason, actor=session.actor))
     return 0
 
 
-def remove(session: Session, name: Name, reason: Reason) -> int | None:
+def remove(session: CliSession, name: Name, reason: Reason) -> int | None:
     """Remove a schedule that the application no longer defines. Its history and deliveries are kept."""
     check_reason(reason)
     removed = _schedules(session).remove(name, reason=reason, actor=session.actor)
@@ -142,7 +142,7 @@ def remove(session: Session, name: Name, reason: Reason) -> int | None:
 
 
 def history(
-    session: Session,
+    session: CliSession,
     name: Name,
     decision: Annotated[
         str | None,
@@ -165,18 +165,18 @@ def history(
     return 0
 
 
-def _print_state(session: Session, view: ScheduleView) -> None:
+def _print_state(session: CliSession, view: ScheduleView) -> None:
     if session.out.is_table:
         session.out.line(f"{view.name}: {_state(view, session.now())}; next {utc(view.next_at)}")
     else:
         session.out.document(view.as_dict())
 
 
-def _outcome(session: Session, view: OccurrenceView) -> Cell:
+def _outcome(session: CliSession, view: OccurrenceView) -> Cell:
     return "-" if view.disposition is None else session.out.mark(view.disposition)
 
 
-def _last(session: Session, view: ScheduleView) -> Cell:
+def _last(session: CliSession, view: ScheduleView) -> Cell:
     if view.last is None:
         return "-"
     return session.out.mark(view.last.disposition or "purged", f"{utc(view.last.due_at)} {view.last.disposition or ''}")

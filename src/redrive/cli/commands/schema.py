@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from redrive.cli.command import WhyNot, command
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.cli.values import read_payload
 from redrive.domain.spelling import did_you_mean
 from redrive.domain.text import as_utf8
@@ -19,7 +19,7 @@ EventType = Annotated[str, typer.Argument(help="Event type, such as order.paid",
 
 
 def set_(
-    session: Session,
+    session: CliSession,
     event_type: EventType,
     schema: Annotated[str, typer.Argument(help="JSON Schema (2020-12), @FILE, or - for stdin", metavar="SCHEMA")],
     reason: WhyNot = None,
@@ -45,7 +45,7 @@ def set_(
     return 0
 
 
-def list_(session: Session) -> int | None:
+def list_(session: CliSession) -> int | None:
     """List the event types that have a schema."""
     schemas = session.backend().destinations.schemas()
     if not session.out.is_table:
@@ -59,7 +59,7 @@ def list_(session: Session) -> int | None:
     return 0
 
 
-def remove(session: Session, event_type: EventType, reason: WhyNot = None) -> int | None:
+def remove(session: CliSession, event_type: EventType, reason: WhyNot = None) -> int | None:
     """Remove an event type's schema: its payloads are no longer checked."""
     registry = session.backend().destinations
     known = registry.schemas()

@@ -13,14 +13,14 @@ import typer
 from redrive import __version__
 from redrive.cli.command import SETTINGS, command
 from redrive.cli.output import plural
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput, RedriveError
-from redrive.ledger.checks import Finding, ok, retention, warning
+from redrive.ledger.checks import CheckResult, ok, retention, warning
 from redrive.queues import broker
 from redrive.queues.url import DATABASE
 
 if TYPE_CHECKING:
-    from redrive.ledger.migrate import Migration
+    from redrive.ledger.migrate import SchemaMigration
 
 ShowSql = Annotated[bool, typer.Option("--sql", help="Print the SQL that would run, and change nothing")]
 Finish = Annotated[
@@ -40,7 +40,7 @@ def register(app: typer.Typer) -> None:
     command(app, "version")(version)
 
 
-def init(session: Session) -> int | None:
+def init(session: CliSession) -> int | None:
     """Create the ledger, the database that stores deliveries.
 
     The ledger is one SQLite file or one PostgreSQL schema. It records its environment name, and commands configured for
@@ -82,7 +82,7 @@ def init(session: Session) -> int | None:
     return 0
 
 
-def migrate(session: Session, sql: ShowSql = False, finish: Finish = False, force: Force = False) -> int | None:
+def migrate(session: CliSession, sql: ShowSql = False, finish: Finish = False, force: Force = False) -> int | None:
     """Upgrade the ledger's schema to this version of redrive.
 
     Idempotent, and safe while workers run. Migrations that are incompatible with older versions are postponed: once
@@ -124,13 +124,13 @@ def migrate(session: Session, sql: ShowSql = False, finish: Finish = False, forc
     return 0
 
 
-def _note_held(session: Session, held: Sequence[Migration]) -> None:
+def _note_held(session: CliSession, held: Sequence[SchemaMigration]) -> None:
     if held:
         session.out.note(f"breaking migrations are pending: {', '.join(step.label for step in held)}")
         session.out.note(f"once every worker runs redrive {__version__}, run: redrive migrate --finish")
 
 
-def check(session: Session) -> int | None:
+def check(session: CliSession) -> int | None:
     """Check the ledger's connection, schema, settings, clock and privileges, and the configured queues.
 
     Suggests a fix for each problem and changes nothing. Exits with 1 if a check fails.
@@ -158,7 +158,7 @@ def check(session: Session) -> int | None:
     return 0 if well else 1
 
 
-def _authorities() -> Finding:
+def _authorities() -> CheckResult:
     """Check that CA certificates are available for HTTPS webhooks."""
     from redrive.webhooks.sender.tls import has_authorities
 
@@ -171,7 +171,7 @@ def _authorities() -> Finding:
     )
 
 
-def config(session: Session) -> int | None:
+def config(session: CliSession) -> int | None:
     """Show every setting with its value and source.
 
     The password in the ledger URL is hidden.
@@ -212,7 +212,7 @@ def _shown(name: str, value: Any) -> str:
     return str(value)
 
 
-def version(session: Session) -> int | None:
+def version(session: CliSession) -> int | None:
     """Show the versions of redrive, Python and the database driver.
 
     Also warns if the SQLite version has a known defect.

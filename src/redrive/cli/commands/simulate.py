@@ -10,7 +10,7 @@ import typer
 
 from redrive.cli.command import command
 from redrive.cli.output import Output
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput
 
 Name = Annotated[
@@ -34,7 +34,7 @@ def register(app: typer.Typer) -> None:
 
 
 def simulate(
-    session: Session,
+    session: CliSession,
     scenario: Name = None,
     html: Html = None,
     seed: Seed = None,

@@ -13,7 +13,7 @@ from redrive.cli.commands.redrive_output import sentence
 from redrive.cli.commands.worker import next_due
 from redrive.cli.explain import explain_failing, explain_status, pause_text
 from redrive.cli.output import ago, counted, plural, utc, when
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.insight import capacity
 from redrive.ledger import opening
 from redrive.ledger.limits.admission import OVER_CEILING
@@ -39,7 +39,7 @@ def register(app: typer.Typer) -> None:
     command(app, "status", settings=("retention",), ledger_wide=True)(status)
 
 
-def status(session: Session, due: Due = False, fail: Fail = False) -> int | None:
+def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | None:
     """Show overall health, delivery counts, queues and workers.
 
     The first line names the most serious problem and suggests a next step.
@@ -56,10 +56,10 @@ def status(session: Session, due: Due = False, fail: Fail = False) -> int | None
         return 0
     view = session.operations.status()
     kept = session.operations.retention()
-    closed = session.backend().insight.closed(view.closed, view.now_at)
+    closed = session.backend().insight.describe_blocks(view.closed, view.now_at)
     names = session.operations.destination_names()
     explained = explain_status(view, names, closed)
-    if explained.startswith(_HEALTHY) and (failing := session.backend().insight.failing()):
+    if explained.startswith(_HEALTHY) and (failing := session.backend().insight.failing_destinations()):
         explained = explain_failing(failing, view, names)
     healthy = explained.startswith(_HEALTHY) and not view.dead_letters_open.count
     queues = session.app().queue_status() if session.far is None else []
@@ -98,7 +98,7 @@ def status(session: Session, due: Due = False, fail: Fail = False) -> int | None
     return exit_status
 
 
-def _due(session: Session, view: DueView) -> None:
+def _due(session: CliSession, view: DueView) -> None:
     if not session.out.is_table:
         session.out.raw(json.dumps(view.as_dict()))
         return
@@ -112,7 +112,7 @@ def _due(session: Session, view: DueView) -> None:
     session.out.line(f"{view.due} due{limited}{oldest}{kept}; {view.leased:,} running{lost}; {following}")
 
 
-def _retention(session: Session, view: StatusView, kept: RetentionView) -> list[tuple[str, Any]]:
+def _retention(session: CliSession, view: StatusView, kept: RetentionView) -> list[tuple[str, Any]]:
     rules = session.backend().retention
     if rules is None or rules.shortest is None:
         return []
@@ -122,7 +122,7 @@ def _retention(session: Session, view: StatusView, kept: RetentionView) -> list[
     return [("retention", text)]
 
 
-def _facts(session: Session, view: StatusView, closed: Sequence[str]) -> list[tuple[str, Any]]:
+def _facts(session: CliSession, view: StatusView, closed: Sequence[str]) -> list[tuple[str, Any]]:
     counts = "  ".join(f"{word} {view.dispositions[word]}" for word in _ORDER if word in view.dispositions)
     facts: list[tuple[str, Any]] = [
         ("ledger", f"{opening.where(session.settings.ledger)} ({view.environment}), at {utc(view.now_at)}"),

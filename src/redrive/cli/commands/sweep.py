@@ -15,7 +15,7 @@ from redrive.cli.command import Reason, WhyNot, check_reason, command
 from redrive.cli.commands.sweep_archive import Sweep, export, print_archive, print_undo_period, restore
 from redrive.cli.commands.sweep_output import print_impact
 from redrive.cli.output import Cell, plural, utc
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.cli.values import read_instant
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.errors import InvalidInput
@@ -24,7 +24,7 @@ from redrive.ledger.records import span
 if TYPE_CHECKING:
     from redrive.cleanup.forecast import Forecast
     from redrive.cleanup.report import SweepView, TenantView
-    from redrive.cleanup.sweeps import Due
+    from redrive.cleanup.sweeps import TenantBacklog
     from redrive.client.protocols import SweepsProtocol
 
 group = typer.Typer(help="Delete expired rows from your tables, and review the results.", no_args_is_help=True)
@@ -35,17 +35,17 @@ At = Annotated[
 NoCounts = Annotated[bool, typer.Option("--no-counts", help="Skip the printed row counts; max_share still applies")]
 SHOWN = 20
 """The number of tenants in a plan's table. JSON output includes all of them."""
-_Result = TypeVar("_Result", "Due", "TenantView")
+_Result = TypeVar("_Result", "TenantBacklog", "TenantView")
 COUNTS = ("eligible", "deleted", "held", "narrowed", "failed", "remaining")
 UNCONFIRMED = 5
 """The exit status if a sweep waits for confirmation."""
 
 
-def _sweeps(session: Session) -> SweepsProtocol:
+def _sweeps(session: CliSession) -> SweepsProtocol:
     return session.backend(handlers=True).sweeps
 
 
-def _of_selected_tenant(session: Session, results: Iterable[_Result]) -> Iterable[_Result]:
+def _of_selected_tenant(session: CliSession, results: Iterable[_Result]) -> Iterable[_Result]:
     """Leave out the results of tenants other than the selected one."""
     tenant = session.selected_tenant
     if tenant is None:
@@ -55,7 +55,7 @@ def _of_selected_tenant(session: Session, results: Iterable[_Result]) -> Iterabl
 
 
 def plan(
-    session: Session,
+    session: CliSession,
     policy: Policy,
     at: At = None,
     explain: Annotated[
@@ -76,7 +76,7 @@ def plan(
         session.out.records((one.as_dict() for one in found), {"impact": impact.as_dict()})
         return 0
     tenants, removable, held = 0, 0, 0
-    largest: list[tuple[int, str, Due]] = []
+    largest: list[tuple[int, str, TenantBacklog]] = []
     for one in found:
         tenants, removable, held = tenants + 1, removable + one.removable, held + one.held
         (heapq.heappush if len(largest) < SHOWN else heapq.heappushpop)(largest, (one.eligible, one.tenant, one))
@@ -97,7 +97,7 @@ def plan(
     return 0
 
 
-def run(session: Session, policy: Policy, at: At = None, no_counts: NoCounts = False) -> int | None:
+def run(session: CliSession, policy: Policy, at: At = None, no_counts: NoCounts = False) -> int | None:
     """Start a sweep, in which workers delete the expired rows. Idempotent for the same --at.
 
     Exits with 5 if the sweep exceeds max_share and waits for confirmation.
@@ -120,13 +120,13 @@ def run(session: Session, policy: Policy, at: At = None, no_counts: NoCounts = F
     return 0
 
 
-def _refuse_other_tenants(session: Session, policy: str, at: datetime | None = None) -> None:
+def _refuse_other_tenants(session: CliSession, policy: str, at: datetime | None = None) -> None:
     session.refuse_other_tenants(
         f"a sweep of {policy}", lambda: (due.tenant for due in _sweeps(session).plan(policy, at) if due.removable)
     )
 
 
-def confirm(session: Session, sweep: Sweep, reason: Reason) -> int | None:
+def confirm(session: CliSession, sweep: Sweep, reason: Reason) -> int | None:
     """Allow a sweep that exceeds max_share to delete its rows. Recorded in the audit log."""
     check_reason(reason)
     _refuse_other_tenants(session, sweep.partition(":")[0])
@@ -134,7 +134,7 @@ def confirm(session: Session, sweep: Sweep, reason: Reason) -> int | None:
     return 0
 
 
-def forecast(session: Session, policy: Policy) -> int | None:
+def forecast(session: CliSession, policy: Policy) -> int | None:
     """Estimate the duration of a policy's next sweep, and whether it fits the schedule."""
     found = _sweeps(session).forecast(policy)
     if session.out.is_table:
@@ -145,7 +145,7 @@ def forecast(session: Session, policy: Policy) -> int | None:
 
 
 def list_(
-    session: Session,
+    session: CliSession,
     policy: Annotated[str | None, typer.Argument(help="Filter by cleanup policy", metavar="POLICY")] = None,
     limit: Annotated[
         int, typer.Option("--limit", "-n", help="Maximum number of results", min=1, max=1000, metavar="N")
@@ -171,7 +171,7 @@ def list_(
     return 0
 
 
-def show(session: Session, sweep: Sweep) -> int | None:
+def show(session: CliSession, sweep: Sweep) -> int | None:
     """Show a sweep's cutoff and progress."""
     view = _sweeps(session).show(sweep)
     if not session.out.is_table:
@@ -196,7 +196,7 @@ def show(session: Session, sweep: Sweep) -> int | None:
 
 
 def report(
-    session: Session,
+    session: CliSession,
     sweep: Sweep,
     html: Annotated[
         Path | None, typer.Option("--html", help="Write the report to this HTML file", metavar="FILE")
@@ -244,7 +244,7 @@ def report(
     return 0
 
 
-def verify(session: Session, sweep: Sweep) -> int | None:
+def verify(session: CliSession, sweep: Sweep) -> int | None:
     """Verify a sweep's chained receipts. Store the digest elsewhere to detect later changes."""
     proof = _sweeps(session).verify(sweep)
     if not session.out.is_table:
@@ -258,14 +258,14 @@ def verify(session: Session, sweep: Sweep) -> int | None:
     return 1 if proof.problems else 0
 
 
-def cancel(session: Session, sweep: Sweep, reason: Reason) -> int | None:
+def cancel(session: CliSession, sweep: Sweep, reason: Reason) -> int | None:
     """Cancel a sweep. It deletes nothing after this command returns."""
     check_reason(reason)
     _print_summary(session, _sweeps(session).cancel(sweep, reason=reason, actor=session.actor))
     return 0
 
 
-def resume(session: Session, sweep: Sweep, reason: WhyNot = None) -> int | None:
+def resume(session: CliSession, sweep: Sweep, reason: WhyNot = None) -> int | None:
     """Resume a sweep that was cancelled, or interrupted while starting."""
     _refuse_other_tenants(session, sweep.partition(":")[0])
     view = _sweeps(session).resume(sweep, reason=reason, actor=session.actor)
@@ -273,7 +273,7 @@ def resume(session: Session, sweep: Sweep, reason: WhyNot = None) -> int | None:
     return UNCONFIRMED if view.awaits_confirmation else 0
 
 
-def _print_summary(session: Session, view: SweepView) -> None:
+def _print_summary(session: CliSession, view: SweepView) -> None:
     if not session.out.is_table:
         session.out.document(view.as_dict())
         return
@@ -285,7 +285,7 @@ def _print_summary(session: Session, view: SweepView) -> None:
     _print_problem(session, view)
 
 
-def _print_problem(session: Session, view: SweepView) -> None:
+def _print_problem(session: CliSession, view: SweepView) -> None:
     if view.problem is None or view.cancelled_at is not None:
         return
     session.out.line(view.problem)

@@ -9,7 +9,7 @@ import typer
 
 from redrive.cli.command import WhyNot, Yes, check_reason
 from redrive.cli.output import Cell, Output, plural, utc
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.ledger.times import span
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ _HINTS = {
 
 
 def restore(
-    session: Session,
+    session: CliSession,
     sweep: Sweep,
     tenant: Tenant = None,
     reason: WhyNot = None,
@@ -73,7 +73,7 @@ def restore(
     return CONFLICTED if report.conflicted else 0
 
 
-def export(session: Session, sweep: Sweep, tenant: Tenant = None, reason: WhyNot = None) -> int | None:
+def export(session: CliSession, sweep: Sweep, tenant: Tenant = None, reason: WhyNot = None) -> int | None:
     """Write the rows in a sweep's archive to stdout as JSON Lines. Recorded in the audit log."""
     rows = session.app(handlers=True).sweeps.export(sweep, tenant=tenant, reason=reason, actor=session.actor)
     if session.out.is_table:
@@ -113,7 +113,7 @@ def _print_report(out: Output, report: RestoreReport) -> None:
         out.warn(report.warning)
 
 
-def print_undo_period(session: Session, impact: Impact) -> None:
+def print_undo_period(session: CliSession, impact: Impact) -> None:
     """Print when the rows that a sweep deletes now would be finally erased."""
     if impact.archive_us is not None:
         session.out.line(

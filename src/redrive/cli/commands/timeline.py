@@ -10,7 +10,7 @@ from redrive.cli.command import command
 from redrive.cli.commands import delivery
 from redrive.cli.commands.redrive_output import sentence
 from redrive.cli.explain import entry_line
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 
 _MAX_SHOWN: Final = 5
 """Maximum number of an event's deliveries whose current state is explained."""
@@ -24,7 +24,7 @@ def register(app: typer.Typer) -> None:
     command(app, "timeline", settings=("tenant",))(timeline)
 
 
-def timeline(session: Session, subject: Subject) -> int | None:
+def timeline(session: CliSession, subject: Subject) -> int | None:
     """Show the history of a delivery, event, destination or replay.
 
     Entries are listed oldest first.
@@ -41,7 +41,7 @@ def timeline(session: Session, subject: Subject) -> int | None:
         entries = history.redrive(subject)
     else:
         found = session.backend().destinations.get(subject).destination_id
-        entries = sorted([*history.destination(found), *history.deaths(found)], key=lambda each: each.at)
+        entries = sorted([*history.destination(found), *history.dead_letters(found)], key=lambda each: each.at)
     if not session.out.is_table:
         session.out.records(entry.as_dict() for entry in entries)
         return 0

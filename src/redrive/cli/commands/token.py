@@ -8,7 +8,7 @@ import typer
 
 from redrive.cli.command import WhyNot, command
 from redrive.cli.output import when
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.domain.actor import Role
 from redrive.domain.values import duration_us
 
@@ -16,7 +16,7 @@ group = typer.Typer(help="Manage access tokens for the console and the API.", no
 
 
 def create(
-    session: Session,
+    session: CliSession,
     role: Annotated[
         str, typer.Option("--role", help="Role to grant: viewer, operator, approver or admin", metavar="ROLE")
     ],
@@ -70,7 +70,7 @@ def create(
     return 0
 
 
-def list_(session: Session) -> int | None:
+def list_(session: CliSession) -> int | None:
     """List all tokens, including expired and revoked ones, newest first."""
     found = session.app().tokens.list()
     if not session.out.is_table:
@@ -97,7 +97,7 @@ def list_(session: Session) -> int | None:
 
 
 def revoke(
-    session: Session,
+    session: CliSession,
     token: Annotated[str, typer.Argument(help="Token ID (tok_...)", metavar="ID")],
     reason: WhyNot = None,
 ) -> int | None:

@@ -12,22 +12,22 @@ import typer
 from redrive.cli.command import command
 from redrive.cli.filters import destination_id
 from redrive.cli.output import Output, safe
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, complete_handler
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.instants import read_past
 from redrive.errors import InvalidInput, NotFound
 from redrive.insight.tuning.advice import TARGET, advise
-from redrive.insight.tuning.history import History, read_histories
-from redrive.insight.tuning.recovery import Recovery
+from redrive.insight.tuning.history import RetryHistory, read_histories
+from redrive.insight.tuning.recovery import RecoveryEstimate
 from redrive.ledger.queries.criteria import DeliveryFilter
-from redrive.ledger.stats.attempt_history import Selection
+from redrive.ledger.stats.attempt_history import HistoryFilter
 from redrive.rehearsal.names import TENANTS as REHEARSAL_TENANTS
 from redrive.simulation import report
 from redrive.simulation.tuning import change, page
 from redrive.simulation.tuning.export import scenario_text
-from redrive.simulation.tuning.finding import Finding, Table, overview
+from redrive.simulation.tuning.finding import ReportTable, TuningFinding, overview
 
 DestinationName = Annotated[
     str | None,
@@ -76,7 +76,7 @@ def register(app: typer.Typer) -> None:
 
 
 def tune(
-    session: Session,
+    session: CliSession,
     *,
     destination: DestinationName = None,
     handler: Handler = None,
@@ -104,7 +104,7 @@ def tune(
     filters = DeliveryFilter(
         destination=destination_id(session, destination, tenant, handler), handler=handler, tenant=tenant
     )
-    selection = Selection(filters.destination, handler, tenant, read_past(since, session.now(), "since") or 0)
+    selection = HistoryFilter(filters.destination, handler, tenant, read_past(since, session.now(), "since") or 0)
     with out.progress("reading deliveries") as progress:
         histories = _without_rehearsals(session, read_histories(ledger, selection, progress=progress))
     if not histories:
@@ -129,20 +129,20 @@ def tune(
     return 0
 
 
-def _without_rehearsals(session: Session, histories: list[History]) -> list[History]:
+def _without_rehearsals(session: CliSession, histories: list[RetryHistory]) -> list[RetryHistory]:
     destinations = session.app().destinations
     staged = {one.destination_id for tenant in REHEARSAL_TENANTS for one in destinations.list(tenant=tenant)}
     return [history for history in histories if staged.isdisjoint(history.timelines)]
 
 
-def _analyse(session: Session, history: History, target: float, touch_cost: int) -> Finding:
+def _analyse(session: CliSession, history: RetryHistory, target: float, touch_cost: int) -> TuningFinding:
     destination = None
     if has_registered_destinations(history.handler):
         destination = session.app().destinations.get(next(iter(history.timelines)))
-    recovery = Recovery(history, None if destination is None else destination.settings.policy)
+    recovery = RecoveryEstimate(history, None if destination is None else destination.settings.policy)
     advice = advise(recovery, target, touch_cost)
     if advice.recommendation is None:
-        return Finding(destination, recovery, advice, None)
+        return TuningFinding(destination, recovery, advice, None)
     policy = advice.recommendation.applied_to(recovery.policy)
     if policy == recovery.policy:
         step = change.UNCHANGED
@@ -150,10 +150,10 @@ def _analyse(session: Session, history: History, target: float, touch_cost: int)
         step = change.for_handler(history.handler, history.timelines, policy)
     else:
         step = change.for_destination(destination, policy, _connection(session))
-    return Finding(destination, recovery, advice, step)
+    return TuningFinding(destination, recovery, advice, step)
 
 
-def _connection(session: Session) -> list[str]:
+def _connection(session: CliSession) -> list[str]:
     """Return the quoted options with which another command reaches the same ledger, without revealing a password."""
     given = {**session.flags, "config": session.config, "profile": session.profile}
     quoted = {name: shlex.quote(value) for name, value in given.items() if value is not None}
@@ -163,7 +163,7 @@ def _connection(session: Session) -> list[str]:
     return [f"--{name} {value}" for name, value in quoted.items()]
 
 
-def _save_scenario(session: Session, findings: list[Finding], path: Path) -> None:
+def _save_scenario(session: CliSession, findings: list[TuningFinding], path: Path) -> None:
     if len(findings) > 1:
         raise InvalidInput(
             f"a scenario describes one destination or handler, but {len(findings):,} match",
@@ -186,7 +186,7 @@ def _save_scenario(session: Session, findings: list[Finding], path: Path) -> Non
     session.out.note(f"wrote {path}; run it with: redrive simulate {shlex.quote(str(path))}")
 
 
-def _print(out: Output, findings: list[Finding]) -> None:
+def _print(out: Output, findings: list[TuningFinding]) -> None:
     if not findings:
         out.note("there is no history to analyse: no delivery matches, or all are older than the retention period")
         return
@@ -213,6 +213,6 @@ def _print(out: Output, findings: list[Finding]) -> None:
             out.raw(f"  {safe(finding.change.text)}")
 
 
-def _print_table(out: Output, table: Table) -> None:
+def _print_table(out: Output, table: ReportTable) -> None:
     head = [name.upper() for name in table.head]
     out.table(head, table.rows, right=head[1:])

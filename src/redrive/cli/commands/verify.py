@@ -8,11 +8,11 @@ import typer
 
 from redrive.cli.command import WhyNot, command
 from redrive.cli.output import Output, plural
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.ledger.records import span
 
 if TYPE_CHECKING:
-    from redrive.ledger.integrity.verify import Report
+    from redrive.ledger.integrity.verify import IntegrityReport
 
 Repair = Annotated[
     bool,
@@ -27,7 +27,7 @@ def register(app: typer.Typer) -> None:
     command(app, "verify", settings=("actor",))(verify)
 
 
-def verify(session: Session, repair_clock: Repair = False, reason: WhyNot = None) -> int | None:
+def verify(session: CliSession, repair_clock: Repair = False, reason: WhyNot = None) -> int | None:
     """Check that each delivery's state matches its history.
 
     Reads the whole ledger and is safe while workers run. Lists any inconsistencies and exits with 1 if there are some.
@@ -48,7 +48,7 @@ def verify(session: Session, repair_clock: Repair = False, reason: WhyNot = None
     return session.status
 
 
-def print_report(out: Output, report: Report) -> None:
+def print_report(out: Output, report: IntegrityReport) -> None:
     """Print the result of a verification, with a table of any problems."""
     if report.ok:
         out.line(f"{plural(report.checked, 'delivery')} verified: the ledger is consistent", style="green")

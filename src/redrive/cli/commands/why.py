@@ -10,15 +10,15 @@ import typer
 from redrive.cli.command import command
 from redrive.cli.gates import gate_text
 from redrive.cli.output import ago, plural, utc
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.cli.values import complete_destination, complete_handler
 from redrive.domain.values import duration_us
 from redrive.insight import capacity
 from redrive.ledger.records import span
-from redrive.ledger.stats.fairness import Figures, GateFigure
+from redrive.ledger.stats.fairness import FleetStatistics, LimitStatistics
 
 if TYPE_CHECKING:
-    from redrive.insight.why import Because
+    from redrive.insight.why import StatusExplanation
 
 _SHOWN = 20
 Target = Annotated[
@@ -64,7 +64,7 @@ def register(app: typer.Typer) -> None:
 
 
 def why(
-    session: Session,
+    session: CliSession,
     target: Target = None,
     destination: Destination = None,
     tenant: Tenant = None,
@@ -106,7 +106,7 @@ def why(
     return 0
 
 
-def _document(because: Because) -> dict[str, Any]:
+def _document(because: StatusExplanation) -> dict[str, Any]:
     shown = because.as_dict()
     remedies = shown.pop("remedies")
     if because.load is not None:
@@ -116,13 +116,13 @@ def _document(because: Because) -> dict[str, Any]:
     return shown
 
 
-def figures(session: Session, window: Window = "5m") -> int | None:
+def figures(session: CliSession, window: Window = "5m") -> int | None:
     """Show statistics on queue wait, tenant fairness and limit usage.
 
     Queue wait (DWELL when piped) is the time from when a delivery is due until its attempt starts. Jain's fairness
     index is 1 when tenants were served in proportion to their weights, and 1/n when only one of n tenants was served.
     """
-    found = session.backend().insight.figures(duration_us(window, "window"))
+    found = session.backend().insight.statistics(duration_us(window, "window"))
     if not session.out.is_table:
         session.out.document(found.as_dict())
         return 0
@@ -150,7 +150,7 @@ def figures(session: Session, window: Window = "5m") -> int | None:
     return 0
 
 
-def _facts(found: Figures) -> list[tuple[str, str]]:
+def _facts(found: FleetStatistics) -> list[tuple[str, str]]:
     def index(value: float | None) -> str:
         return "-" if value is None else f"{value:.3f}"
 
@@ -184,7 +184,7 @@ def _facts(found: Figures) -> list[tuple[str, str]]:
     ]
 
 
-def _gate(figure: GateFigure, names: Mapping[str, str]) -> tuple[str, ...]:
+def _gate(figure: LimitStatistics, names: Mapping[str, str]) -> tuple[str, ...]:
     used = "-" if figure.rate_used is None else f"{figure.rate_used:.0%}"
     tokens = "-"
     if figure.tokens is not None and figure.burst is not None:

@@ -13,7 +13,7 @@ import typer
 
 from redrive.cli.command import command, default
 from redrive.cli.output import ago, plural, utc, when
-from redrive.cli.session import Session
+from redrive.cli.session import CliSession
 from redrive.config.settings import flag_of
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
@@ -23,7 +23,7 @@ from redrive.queues.url import DATABASE, redacted
 
 if TYPE_CHECKING:
     from redrive.app import Redrive
-    from redrive.runtime.backlog import Rest
+    from redrive.runtime.backlog import BurstResult
 
 _SELECTION: Final = ("handler", "exclude_handler")
 _WORKER: Final = (
@@ -77,7 +77,7 @@ def register(app: typer.Typer) -> None:
 
 
 def up(
-    session: Session, until_idle: UntilIdle = False, reload: Reload = False, reloader_pipe: ReloaderPipe = None
+    session: CliSession, until_idle: UntilIdle = False, reload: Reload = False, reloader_pipe: ReloaderPipe = None
 ) -> int | None:
     """Run a worker and the web console in one process.
 
@@ -96,7 +96,7 @@ def up(
 
 
 def worker(
-    session: Session,
+    session: CliSession,
     until_idle: UntilIdle = False,
     burst: Burst = False,
     linger: Linger = None,
@@ -135,7 +135,7 @@ def worker(
     return _supervise(session, until_idle, stays)
 
 
-def relay(session: Session) -> int | None:
+def relay(session: CliSession) -> int | None:
     """Signal due work to a broker, so that workers can scale to zero.
 
     Keeps one ticket in the mechanism's queue for each worker that is needed. Also runs schedules, replays and lease
@@ -154,7 +154,7 @@ def relay(session: Session) -> int | None:
     return 0
 
 
-def _stop_with(session: Session, pipe: int | None) -> None:
+def _stop_with(session: CliSession, pipe: int | None) -> None:
     """Drain when the parent closes ``pipe``. The drain time is read lazily, after the application is imported."""
     from redrive.runtime.supervisor import stop_with_parent
 
@@ -162,7 +162,7 @@ def _stop_with(session: Session, pipe: int | None) -> None:
         stop_with_parent(pipe, lambda: session.drain_s)
 
 
-def _reload(session: Session, name: str, *, exits: bool) -> int:
+def _reload(session: CliSession, name: str, *, exits: bool) -> int:
     from redrive.runtime.reloader import run_with_reload
 
     if exits:
@@ -172,7 +172,7 @@ def _reload(session: Session, name: str, *, exits: bool) -> int:
     return run_with_reload(lambda fd: [*arguments, "--reloader-pipe", str(fd)], config, session.out.tell)
 
 
-def _application_logs(session: Session, app: Redrive) -> contextlib.AbstractContextManager[None]:
+def _application_logs(session: CliSession, app: Redrive) -> contextlib.AbstractContextManager[None]:
     from redrive.cli.app_logs import application_logs
     from redrive.worker.error_details import package_of
 
@@ -181,7 +181,7 @@ def _application_logs(session: Session, app: Redrive) -> contextlib.AbstractCont
 
 
 def _work(
-    session: Session,
+    session: CliSession,
     what: str,
     until_idle: bool,
     linger_s: float | None = None,
@@ -219,7 +219,7 @@ def _work(
     return 0
 
 
-def _print_burst_result(session: Session, rest: Rest | None) -> None:
+def _print_burst_result(session: CliSession, rest: BurstResult | None) -> None:
     """Print what is still pending when ``worker --burst`` exits, and when the next delivery is due.
 
     ``rest`` is None if the worker was interrupted.
@@ -238,7 +238,7 @@ def _print_burst_result(session: Session, rest: Rest | None) -> None:
         session.out.line(kept + next_due(rest.next_due_at, rest.next_due_us, nothing))
 
 
-def _exit_reason(session: Session, app: Redrive, rest: Rest | None, until_idle: bool) -> str:
+def _exit_reason(session: CliSession, app: Redrive, rest: BurstResult | None, until_idle: bool) -> str:
     """Describe why the worker exited, and any due deliveries that are blocked or need another worker."""
     from redrive.runtime.backlog import due_elsewhere, is_idle
 
@@ -268,7 +268,7 @@ def next_due(at: int | None, us: int | None, nothing: str = "no pending deliveri
     return f"next due at {shown}, {ago(at, now)}"
 
 
-def _summary(session: Session, app: Redrive) -> str:
+def _summary(session: CliSession, app: Redrive) -> str:
     from redrive.runtime.selection import select_handlers
 
     handlers = ", ".join(select_handlers(app))
@@ -283,14 +283,14 @@ def _summary(session: Session, app: Redrive) -> str:
     )
 
 
-def _supervise(session: Session, until_idle: bool, linger_s: float | None) -> int:
-    from redrive.queues.broker import Broker
+def _supervise(session: CliSession, until_idle: bool, linger_s: float | None) -> int:
+    from redrive.queues.broker import TicketBroker
     from redrive.runtime.supervisor import Supervisor
 
     app = session.app(handlers=True)
     app.ledger  # noqa: B018 - open it now, to fail once instead of in every child
     if app.mechanism != DATABASE:
-        Broker(app.mechanism, app.environment)  # likewise for a missing client library
+        TicketBroker(app.mechanism, app.environment)  # likewise for a missing client library
     count = session.settings.processes
     session.out.note(f"redrive worker: {count} processes, each: {_summary(session, app)}")
     drain = app.worker_settings.drain_s
@@ -311,7 +311,7 @@ def _supervise(session: Session, until_idle: bool, linger_s: float | None) -> in
     return status
 
 
-def child_arguments(session: Session, until_idle: bool, linger_s: float | None = None) -> list[str]:
+def child_arguments(session: CliSession, until_idle: bool, linger_s: float | None = None) -> list[str]:
     """Build the command line of a single child worker with the same settings."""
     mode = ["--until-idle"] if until_idle else []
     if linger_s is not None:
@@ -319,7 +319,7 @@ def child_arguments(session: Session, until_idle: bool, linger_s: float | None =
     return _command_line(session, "worker", "--processes", "1", mode=mode, omit=("processes", *_SERVER))
 
 
-def _command_line(session: Session, *words: str, mode: Iterable[str] = (), omit: tuple[str, ...] = ()) -> list[str]:
+def _command_line(session: CliSession, *words: str, mode: Iterable[str] = (), omit: tuple[str, ...] = ()) -> list[str]:
     """Build a command line with this session's settings, except those in ``omit``, and the ``mode`` options."""
     if not sys.executable:
         raise InvalidInput("cannot start worker processes because sys.executable is not set", param="processes")
@@ -343,7 +343,7 @@ def _command_line(session: Session, *words: str, mode: Iterable[str] = (), omit:
     return [os.fspath(argument) for argument in arguments]
 
 
-def list_(session: Session) -> int | None:
+def list_(session: CliSession) -> int | None:
     """List the workers that have not shut down.
 
     A worker is silent after three missed heartbeats, and stale after two minutes without one.

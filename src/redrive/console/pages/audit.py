@@ -9,11 +9,11 @@ from starlette.responses import Response, StreamingResponse
 
 from redrive.console import filters as choosing
 from redrive.console.filters import WINDOWS
-from redrive.console.request_context import Visit
+from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, permit
 from redrive.domain.units import DAY
 from redrive.operations.audit import AuditFilter, csv_lines
-from redrive.operations.audit_descriptions import REFUSED, Change
+from redrive.operations.audit_descriptions import REFUSED, AuditChange
 
 ACTIONS: Final = {
     "gate": "pauses",
@@ -42,7 +42,7 @@ _REDRIVES: Final = {
 }
 
 
-def did(one: Change) -> str:
+def did(one: AuditChange) -> str:
     """Describe an audited action without its target ID, which is displayed separately."""
     noun, _, verb = one.entry.action.partition(".")
     if noun == "redrive" and verb in _REDRIVES:
@@ -54,7 +54,7 @@ def _persons(count: int) -> str:
     return {0: "the system", 1: "1 person"}.get(count, f"{count:,} people")
 
 
-def _filter(visit: Visit) -> AuditFilter:
+def _filter(visit: UserContext) -> AuditFilter:
     permit(visit.actor, Role.VIEWER, "view the audit log", None)
     return AuditFilter(
         text=visit.given("q"),
@@ -65,14 +65,14 @@ def _filter(visit: Visit) -> AuditFilter:
     )
 
 
-def listed(visit: Visit) -> Response:
+def listed(visit: UserContext) -> Response:
     """List audit entries, newest first."""
     names = ("q", "action", "source", "since", "until")
     query = {name: text for name in names if (text := visit.given(name)) is not None}
     if (ends := choosing.between(visit)) is not None:
         return visit.go("/audit", **{**query, **ends})
     page = visit.app.audit.list(_filter(visit), after=visit.given("after"), limit=50)
-    changes, people = visit.app.audit.lately(visit.now - visit.now % DAY)
+    changes, people = visit.app.audit.recent_activity(visit.now - visit.now % DAY)
     title = f"{changes} change{'' if str(changes) == '1' else 's'} since midnight, by {_persons(people)}"
     if not changes.count:
         title = "No changes since midnight"
@@ -92,7 +92,7 @@ def listed(visit: Visit) -> Response:
     )
 
 
-def download(visit: Visit) -> Response:
+def download(visit: UserContext) -> Response:
     """Stream the matching entries as CSV, oldest first, with their stored values."""
     entries = visit.app.audit.export(_filter(visit))
 

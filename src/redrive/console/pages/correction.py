@@ -7,31 +7,31 @@ from urllib.parse import quote_plus
 from starlette.responses import Response
 
 from redrive.console.access import MOST_POSTED
-from redrive.console.request_context import Visit
+from redrive.console.request_context import UserContext
 from redrive.domain.payload import parse_json_bytes
 from redrive.errors import InvalidInput
 from redrive.ledger.records import DeliveryView
 
 
-def _delivery(visit: Visit) -> DeliveryView:
+def _delivery(visit: UserContext) -> DeliveryView:
     view = visit.app.operations.show(visit.request.path_params["id"], actor=visit.actor)
     visit.about(view.tenant)
     return view
 
 
-def show(visit: Visit) -> Response:
+def show(visit: UserContext) -> Response:
     """Render the form. The original payload is loaded only on request, because viewing it is audited."""
     return visit.page("correction.html", "deliveries", "Correct the payload", view=_delivery(visit))
 
 
-def submit(visit: Visit) -> Response:
+def submit(visit: UserContext) -> Response:
     """Load the original payload into the form, or enqueue the correction and redirect to the new delivery."""
     view = _delivery(visit)
     if "load" in visit.form:
         visit.form = {"payload": _original(visit, view)}
         return show(visit)
     body = visit.form.get("payload", "").replace("\r\n", "\n").encode()  # browsers submit every line break as CRLF
-    created = visit.app.letters.correct(
+    created = visit.app.dead_letters.correct(
         view.id,
         body if view.event_type else parse_json_bytes(body, unique_keys=True),
         reason=visit.form.get("reason", ""),
@@ -41,7 +41,7 @@ def submit(visit: Visit) -> Response:
     return visit.go(f"/deliveries/{created}")
 
 
-def _original(visit: Visit, view: DeliveryView) -> str:
+def _original(visit: UserContext, view: DeliveryView) -> str:
     _, body = visit.app.operations.payload(view.id, actor=visit.actor)
     hint = f"run: redrive dead correct {view.id} @FILE --reason ..."
     if len(quote_plus(body)) > MOST_POSTED:

@@ -12,12 +12,12 @@ from starlette.responses import RedirectResponse, Response
 
 from redrive.console import filters as choosing
 from redrive.console.filters import CATEGORIES, DOUBTS, WINDOWS
-from redrive.console.formatting import AMBIGUITIES, DISPOSITIONS, Sign
-from redrive.console.request_context import Visit
+from redrive.console.formatting import AMBIGUITIES, DISPOSITIONS, Badge
+from redrive.console.request_context import UserContext
 from redrive.domain.delivery import Disposition
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, InvalidInput
-from redrive.insight.bounded_queries import Glance
+from redrive.insight.bounded_queries import BoundedQueries
 from redrive.insight.explanation import last_result, request_count
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.records import NONE, Count, DeadLetterView, DeliveryView
@@ -65,11 +65,11 @@ _COUNTED: Final = frozenset({"tenant", "destination", "handler"})
 _PREFIXES: Final = {"dlv": "deliveries", "rdr": "redrives", "dst": "destinations"}
 
 
-class Line(NamedTuple):
+class DeliveryListRow(NamedTuple):
     """One row of the list."""
 
     id: str
-    sign: Sign
+    sign: Badge
     what: str
     tenant: str
     key: str
@@ -78,7 +78,7 @@ class Line(NamedTuple):
     scope: str | None
     attempts: str
     reason: str | None
-    ambiguity: Sign | None
+    ambiguity: Badge | None
     word: str
     """Label for the time in ``at``, such as ``accepted`` or ``due``."""
     at: int
@@ -93,7 +93,7 @@ class Line(NamedTuple):
         return self.ambiguity is not None
 
 
-class Dropped(NamedTuple):
+class FilterSuggestion(NamedTuple):
     """A suggestion to broaden a delivery search by removing one filter, with the number that would then match."""
 
     name: str
@@ -104,23 +104,23 @@ class Dropped(NamedTuple):
     """None if counting would take too long."""
 
 
-class Typed(NamedTuple):
+class TextSearchResult(NamedTuple):
     """The results of a text search."""
 
-    lines: list[Line]
+    lines: list[DeliveryListRow]
     alike: list[tuple[str, str]]
     """Destinations with the searched name, as (display name, URL)."""
     elsewhere: int
     """Number of matches in other tabs, if the current tab has none."""
 
 
-def search(visit: Visit) -> Response:
+def search(visit: UserContext) -> Response:
     """List deliveries, or redirect if the search text is an ID or a destination name."""
     q, state, after = visit.given("q"), visit.given("state") or "all", visit.given("after")
     if state not in STATES:
         raise InvalidInput(f"state must be one of: {', '.join(STATES)}", param="state")
-    after = visit.app.operations.begins(after)
-    query, dropped, alike = choosing.query(visit), list[Dropped](), list[tuple[str, str]]()
+    after = visit.app.operations.decode_cursor(after)
+    query, dropped, alike = choosing.query(visit), list[FilterSuggestion](), list[tuple[str, str]]()
     begun = visit.given("more") is not None  # the previous bulk hold reached its limit
     if (ends := choosing.between(visit)) is not None:
         return visit.go("/deliveries", q=q, state=visit.given("state"), **{**query, **ends})
@@ -134,7 +134,7 @@ def search(visit: Visit) -> Response:
         lines, alike, elsewhere = found
         following, counts, query["q"] = None, {}, q
         if elsewhere:
-            dropped = [Dropped("state", "", "all", query, Count(elsewhere))]
+            dropped = [FilterSuggestion("state", "", "all", query, Count(elsewhere))]
     return visit.page(
         "deliveries.html",
         "deliveries",
@@ -164,12 +164,12 @@ def search(visit: Visit) -> Response:
     )
 
 
-def _results(visit: Visit) -> list[str]:
+def _results(visit: UserContext) -> list[str]:
     counts = {name: visit.given(name) or "" for name in _RESULTS}
     return [_RESULTS[name].format(int(text)) for name, text in counts.items() if text.isdecimal() and len(text) < 19]
 
 
-def _text_search(visit: Visit, q: str, state: str) -> Typed | Response:
+def _text_search(visit: UserContext, q: str, state: str) -> TextSearchResult | Response:
     """Search by text. Return a redirect if the text identifies one object or an event type."""
     if (kind := _PREFIXES.get(q[:3].lower()) if q[3:4] == "_" else None) is not None:
         return visit.go(f"/{kind}/{q}")
@@ -182,10 +182,10 @@ def _text_search(visit: Visit, q: str, state: str) -> Typed | Response:
         query = {**choosing.query(visit), "event": q, "since": visit.given("since") or "24h"}
         return visit.go("/deliveries", **query, state=visit.given("state"))
     lines = [_delivery(visit, one) for one in named if _in_tab(visit, one, state)]
-    return Typed(lines, alike, 0 if lines else len(named))
+    return TextSearchResult(lines, alike, 0 if lines else len(named))
 
 
-def hold(visit: Visit) -> Response:
+def hold(visit: UserContext) -> Response:
     """Put the deliveries that match the page's tab and filters on hold, newest first, however long the search takes.
 
     At most ``_MAX_HOLDS`` are held. If more remain, the next page offers the button again.
@@ -193,7 +193,7 @@ def hold(visit: Visit) -> Response:
     choosing.check_posted(visit)
     check_reason(visit.form.get("reason", ""))
     state = "due" if visit.given("state") == "due" else "waiting"
-    chosen, glance = replace(_filter(visit, state), held=False), Glance(visit.app.ledger, visit.actor)
+    chosen, glance = replace(_filter(visit, state), held=False), BoundedQueries(visit.app.ledger, visit.actor)
     found, after = list[str](), None
     while len(found) < _MAX_HOLDS:
         page = glance.deliveries(chosen, after=after, limit=_MAX_HOLDS - len(found))
@@ -206,7 +206,7 @@ def hold(visit: Visit) -> Response:
     return visit.go("/deliveries", **rest, **choosing.query(visit))
 
 
-def release(visit: Visit) -> Response:
+def release(visit: UserContext) -> Response:
     """Release only the deliveries that the page listed, not any that were held later."""
     choosing.check_posted(visit)
     check_reason(visit.form.get("reason", ""))
@@ -216,13 +216,13 @@ def release(visit: Visit) -> Response:
     return visit.go("/deliveries", state="waiting", **choosing.query(visit))
 
 
-def _each(visit: Visit, do: Callable[..., object], deliveries: Sequence[str]) -> None:
+def _each(visit: UserContext, do: Callable[..., object], deliveries: Sequence[str]) -> None:
     for one in deliveries:
         with contextlib.suppress(Conflict):  # already running, finished or changed by another user
             do(one, reason=visit.form["reason"], actor=visit.actor)
 
 
-def _destinations(visit: Visit, name: str, state: str | None) -> list[tuple[str, str]]:
+def _destinations(visit: UserContext, name: str, state: str | None) -> list[tuple[str, str]]:
     """Find destinations by name, preferring the current tenant's, and return (display name, URL) pairs.
 
     The URL is the destination's page, or its delivery list if a state tab is selected.
@@ -238,28 +238,28 @@ def _destinations(visit: Visit, name: str, state: str | None) -> list[tuple[str,
     return found
 
 
-def _counts(visit: Visit, query: Mapping[str, str]) -> dict[str, Count]:
+def _counts(visit: UserContext, query: Mapping[str, str]) -> dict[str, Count]:
     """Count matches by state.
 
     Unfinished deliveries are counted only for cheap filters and unrestricted users, because a truncated count reveals
     other tenants' volume. Delivered and cancelled deliveries are too numerous to count.
     """
-    glance = Glance(visit.app.ledger, visit.actor)
+    glance = BoundedQueries(visit.app.ledger, visit.actor)
     found = {"dead": glance.count(choosing.dead_filter(visit))}
-    if _COUNTED.issuperset(query) and visit.actor.sees_all:
+    if _COUNTED.issuperset(query) and visit.actor.is_unrestricted:
         chosen = choosing.dead_filter(visit)
         live = glance.live(tenant=chosen.tenant, destination=chosen.destination, handler=chosen.handler)
         found |= {state: count for state, count in live.items() if count.count or not count.more}
     return found
 
 
-def _without(visit: Visit, state: str, query: Mapping[str, str]) -> Iterator[Dropped]:
+def _without(visit: UserContext, state: str, query: Mapping[str, str]) -> Iterator[FilterSuggestion]:
     """Yield the match count with each filter removed, within a time budget.
 
     Restricted users get no counts, because the query time depends on other tenants' volume.
     """
-    ends = time.monotonic() + (_TIME_LIMIT_S if visit.actor.sees_all else 0)
-    glance = Glance(visit.app.ledger, visit.actor)
+    ends = time.monotonic() + (_TIME_LIMIT_S if visit.actor.is_unrestricted else 0)
+    glance = BoundedQueries(visit.app.ledger, visit.actor)
 
     def counted(state: str, name: str | None) -> Count | None:
         if time.monotonic() >= ends:
@@ -272,25 +272,27 @@ def _without(visit: Visit, state: str, query: Mapping[str, str]) -> Iterator[Dro
         return Count(len(page.items), more=page.next is not None) if page.items or page.next is None else None
 
     if state != "all":
-        yield Dropped("state", "", "all", query, counted("all", None))
+        yield FilterSuggestion("state", "", "all", query, counted("all", None))
     for name, text in query.items():
         if name != "tenant" or visit.actor.tenants is None:
             rest = {other: value for other, value in query.items() if other != name}
-            yield Dropped(name, text, state, rest, counted(state, name))
+            yield FilterSuggestion(name, text, state, rest, counted(state, name))
 
 
-def _dead(visit: Visit, after: str | None) -> tuple[Sequence[Line], str | None]:
+def _dead(visit: UserContext, after: str | None) -> tuple[Sequence[DeliveryListRow], str | None]:
     """List dead letters with the same filter that is used to count and replay them."""
-    page = Glance(visit.app.ledger, visit.actor).dead(choosing.dead_filter(visit), after=after, limit=_PAGE)
+    page = BoundedQueries(visit.app.ledger, visit.actor).dead_letters(
+        choosing.dead_filter(visit), after=after, limit=_PAGE
+    )
     return [_letter(visit, one) for one in page.items], visit.app.operations.cursor(page.next)
 
 
-def _by_key(visit: Visit, q: str) -> Sequence[DeliveryView]:
+def _by_key(visit: UserContext, q: str) -> Sequence[DeliveryView]:
     """Find deliveries in any state by event ID or idempotency key."""
-    return visit.app.operations.named(q, None if visit.tenant is None else [visit.tenant], actor=visit.actor)
+    return visit.app.operations.find_by_key(q, None if visit.tenant is None else [visit.tenant], actor=visit.actor)
 
 
-def _in_tab(visit: Visit, one: DeliveryView, state: str) -> bool:
+def _in_tab(visit: UserContext, one: DeliveryView, state: str) -> bool:
     """Return whether a delivery belongs in the tab ``state``."""
     if state in ("due", "held") and (one.hold is not None) is not (state == "held"):
         return False
@@ -300,12 +302,12 @@ def _in_tab(visit: Visit, one: DeliveryView, state: str) -> bool:
     return under is None or one.disposition in {disposition.label for disposition in under}
 
 
-def _others(visit: Visit, state: str, after: str | None) -> tuple[Sequence[Line], str | None]:
-    page = Glance(visit.app.ledger, visit.actor).deliveries(_filter(visit, state), after=after, limit=_PAGE)
+def _others(visit: UserContext, state: str, after: str | None) -> tuple[Sequence[DeliveryListRow], str | None]:
+    page = BoundedQueries(visit.app.ledger, visit.actor).deliveries(_filter(visit, state), after=after, limit=_PAGE)
     return [_delivery(visit, one) for one in page.items], visit.app.operations.cursor(page.next)
 
 
-def _filter(visit: Visit, state: str) -> DeliveryFilter:
+def _filter(visit: UserContext, state: str) -> DeliveryFilter:
     """Build a delivery filter from the request and the tab ``state``."""
     return DeliveryFilter(
         **choosing.common(visit),
@@ -315,8 +317,8 @@ def _filter(visit: Visit, state: str) -> DeliveryFilter:
     )
 
 
-def _letter(visit: Visit, one: DeadLetterView) -> Line:
-    return Line(
+def _letter(visit: UserContext, one: DeadLetterView) -> DeliveryListRow:
+    return DeliveryListRow(
         id=one.delivery,
         sign=DISPOSITIONS["dead"],
         tenant=one.tenant,
@@ -333,14 +335,14 @@ def _letter(visit: Visit, one: DeadLetterView) -> Line:
     )
 
 
-def _delivery(visit: Visit, one: DeliveryView) -> Line:
+def _delivery(visit: UserContext, one: DeliveryView) -> DeliveryListRow:
     held = one.disposition == "waiting" and one.hold is not None
     word, at = "accepted", one.first_queued_at
     if one.disposition == "waiting":
         word, at = ("next" if one.available_at > visit.now else "due"), one.available_at
     elif one.started_at is not None:
         word, at = "since", one.started_at
-    return Line(
+    return DeliveryListRow(
         id=one.id,
         sign=DISPOSITIONS["held" if held else one.disposition],
         tenant=one.tenant,

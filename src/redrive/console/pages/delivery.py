@@ -8,15 +8,15 @@ from typing import Final, NamedTuple
 
 from starlette.responses import JSONResponse, Response
 
-from redrive.console.formatting import AMBIGUITIES, Sign, ago, clock, dated, lasting, sentence
+from redrive.console.formatting import AMBIGUITIES, Badge, ago, clock, dated, lasting, sentence
 from redrive.console.pages.home import Headline
-from redrive.console.request_context import Visit
+from redrive.console.request_context import UserContext
 from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, ambiguity_of
 from redrive.domain.policy import OnUnknown, Policy
-from redrive.domain.recovery import Facts, LeftOut, left_out
+from redrive.domain.recovery import ExclusionReason, ReplayEligibility, left_out
 from redrive.domain.values import check_reason
 from redrive.insight.explanation import Explanation, request_count
-from redrive.insight.why import Because
+from redrive.insight.why import StatusExplanation
 from redrive.ledger.queries.ambiguity import as_tried, effect_of
 from redrive.ledger.records import ABSENT, AttemptView, DeliveryView, TimelineEntry
 from redrive.recovery.preview import Selection
@@ -44,7 +44,7 @@ _SIGNS: Final = {
 """Icon and colour for an explanation's code, a timeline entry's kind or an attempt's outcome."""
 
 
-class Item(NamedTuple):
+class TimelineRow(NamedTuple):
     """A timeline row. ``kind`` is ``gen``, ``open``, ``gap``, ``ahead`` or empty."""
 
     kind: str
@@ -61,7 +61,7 @@ class Item(NamedTuple):
     small: str = ""
 
 
-def show(visit: Visit) -> Response:
+def show(visit: UserContext) -> Response:
     """Render a delivery's page."""
     operations, number = visit.app.operations, visit.request.path_params["id"]
     view = operations.show(number, actor=visit.actor)
@@ -94,7 +94,7 @@ def show(visit: Visit) -> Response:
     )
 
 
-def _badges(view: DeliveryView, attempts: Sequence[AttemptView], entries: Sequence[TimelineEntry]) -> dict[str, Sign]:
+def _badges(view: DeliveryView, attempts: Sequence[AttemptView], entries: Sequence[TimelineEntry]) -> dict[str, Badge]:
     """Return a badge for each attempt that may have taken effect, by attempt ID."""
     unsure = set(effect_of(attempts, entries).open)
     return {
@@ -104,7 +104,7 @@ def _badges(view: DeliveryView, attempts: Sequence[AttemptView], entries: Sequen
     }
 
 
-def payload(visit: Visit) -> Response:
+def payload(visit: UserContext) -> Response:
     """Show the delivery's payload. This is a POST, so that a prefetch or refresh cannot create an audit entry."""
     view, _ = _form_target(visit)
     _, body = visit.app.operations.payload(view.id, actor=visit.actor)
@@ -112,7 +112,7 @@ def payload(visit: Visit) -> Response:
     return visit.page("payload.html", "deliveries", "Payload", view=view, text=text, size=len(body), limit=_MAX_PAYLOAD)
 
 
-def result(visit: Visit) -> Response:
+def result(visit: UserContext) -> Response:
     """Show the job's return value. Like :func:`payload`, this is an audited POST."""
     view, _ = _form_target(visit)
     found = visit.app.operations.result(view.id, actor=visit.actor)
@@ -122,7 +122,7 @@ def result(visit: Visit) -> Response:
     )
 
 
-def download(visit: Visit) -> Response:
+def download(visit: UserContext) -> Response:
     """Return the delivery and its timeline as JSON, in the API's format."""
     view = visit.app.operations.show(visit.request.path_params["id"], actor=visit.actor)
     entries = [one.as_dict() for one in visit.app.operations.timeline(view.id, actor=visit.actor)]
@@ -134,42 +134,42 @@ def may(view: DeliveryView, policy: Policy, repeats: int) -> str:
 
     A policy that retries unknown outcomes does not prove that the receiver deduplicates. Only reported duplicates do.
     """
-    kept = left_out(Facts(view.effect, 0), policy)
-    if kept is LeftOut.APPLIED:
+    kept = left_out(ReplayEligibility(view.effect, 0), policy)
+    if kept is ExclusionReason.APPLIED:
         return "no"
     doubted = view.ambiguous and policy.on_unknown is not OnUnknown.CONFIRM and not repeats
-    return "ask" if doubted or kept is LeftOut.IN_DOUBT else "yes"
+    return "ask" if doubted or kept is ExclusionReason.IN_DOUBT else "yes"
 
 
-def _form_target(visit: Visit) -> tuple[DeliveryView, str]:
+def _form_target(visit: UserContext) -> tuple[DeliveryView, str]:
     """Return the form's delivery and reason. Raises :class:`NotFound` if the user cannot see the delivery."""
     view = visit.app.operations.show(visit.request.path_params["id"], actor=visit.actor)
     visit.about(view.tenant)
     return view, visit.form.get("reason", "")
 
 
-def hold(visit: Visit) -> Response:
+def hold(visit: UserContext) -> Response:
     """Hold the delivery until an operator releases it."""
     view, reason = _form_target(visit)
     visit.app.operations.pausing.hold(view.id, reason=reason, actor=visit.actor)
     return visit.go(f"/deliveries/{view.id}")
 
 
-def release(visit: Visit) -> Response:
+def release(visit: UserContext) -> Response:
     """Remove the delivery's hold."""
     view, reason = _form_target(visit)
     visit.app.operations.pausing.release(view.id, reason=reason, actor=visit.actor)
     return visit.go(f"/deliveries/{view.id}")
 
 
-def cancel(visit: Visit) -> Response:
+def cancel(visit: UserContext) -> Response:
     """Cancel the delivery permanently. A running attempt finishes first and can still succeed."""
     view, reason = _form_target(visit)
     visit.app.operations.cancel(view.id, reason=reason, actor=visit.actor)
     return visit.go(f"/deliveries/{view.id}")
 
 
-def settle(visit: Visit) -> Response:
+def settle(visit: UserContext) -> Response:
     """Resolve a dead letter: go on to plan a replay, or discard it as already applied or no longer needed."""
     view, said_ = _form_target(visit)
     check_reason(said_)
@@ -177,11 +177,13 @@ def settle(visit: Visit) -> Response:
     if effect == "none":
         return visit.go("/redrives/new", delivery=view.id, settled=1, reason=said_)
     chosen = Selection(deliveries=(view.id,))
-    visit.app.letters.discard(chosen, reason=said_, actor=visit.actor, applied=effect == "applied")
+    visit.app.dead_letters.discard(chosen, reason=said_, actor=visit.actor, applied=effect == "applied")
     return visit.go(f"/deliveries/{view.id}")
 
 
-def headline(visit: Visit, view: DeliveryView, attempts: Sequence[AttemptView], because: Because) -> Headline:
+def headline(
+    visit: UserContext, view: DeliveryView, attempts: Sequence[AttemptView], because: StatusExplanation
+) -> Headline:
     """Return a delivery's headline. Kept for compatibility; ``attempts`` and ``because`` are read from the ledger."""
     return _headline(visit.app.insight.explain(view.id, actor=visit.actor), visit.now)
 
@@ -193,24 +195,24 @@ def _headline(explanation: Explanation, now: int) -> Headline:
     return Headline(icon, tone, dated(explanation.summary, now), dated(lead, now))
 
 
-def items(view: DeliveryView, entries: Sequence[TimelineEntry], now: int) -> Iterator[Item]:
+def items(view: DeliveryView, entries: Sequence[TimelineEntry], now: int) -> Iterator[TimelineRow]:
     """Yield a row for each timeline entry, with a heading for each replay and a marker for idle gaps."""
     died_at: int | None = None
     for entry in entries:
         if died_at is not None and entry.at - died_at > _MIN_GAP_US:
-            yield Item("gap", lasting(entry.at - died_at), lead="in the dead-letter queue")
+            yield TimelineRow("gap", lasting(entry.at - died_at), lead="in the dead-letter queue")
         died_at = entry.at if entry.kind == "dead_letter" else None
         if entry.kind in ("accepted", "generation"):
             number = entry.facts["generation"]
-            yield Item("gen", lead=f"Replay {number}" if number else "Original delivery")
+            yield TimelineRow("gen", lead=f"Replay {number}" if number else "Original delivery")
         kind = "open" if entry.kind in ("reserved", "leased") else ""
         icon, tone = _SIGNS.get(entry.facts.get("outcome", entry.kind), ("", ""))
-        yield Item(kind, "", entry.at, icon, tone, sentence(dated(entry.text, now)))
+        yield TimelineRow(kind, "", entry.at, icon, tone, sentence(dated(entry.text, now)))
     if view.disposition == "waiting" and view.available_at > now:
         text = f"Attempt {view.attempt + 1} of {view.max_attempts} at {clock(view.available_at, now)}"
-        yield Item("ahead", ago(view.available_at, now), view.available_at, "wait", lead=text)
+        yield TimelineRow("ahead", ago(view.available_at, now), view.available_at, "wait", lead=text)
     elif view.disposition == "dead" and not _discarded(entries):
-        yield Item("ahead", "now", now, lead="In the dead-letter queue until replayed or discarded")
+        yield TimelineRow("ahead", "now", now, lead="In the dead-letter queue until replayed or discarded")
 
 
 def _discarded(entries: Sequence[TimelineEntry]) -> bool:

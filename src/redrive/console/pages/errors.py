@@ -5,17 +5,17 @@ from __future__ import annotations
 from starlette.responses import Response
 
 from redrive.console import filters
-from redrive.console.request_context import Visit
-from redrive.insight.bounded_queries import Glance
+from redrive.console.request_context import UserContext
+from redrive.insight.bounded_queries import BoundedQueries
 
 
-def listed(visit: Visit) -> Response:
+def listed(visit: UserContext) -> Response:
     """List the groups, largest first. Only the newest dead letters are counted unless the user asks for all."""
     chosen, query = filters.dead_filter(visit), filters.query(visit)
     if visit.given("all") is None:
-        groups, more = Glance(visit.app.ledger, visit.actor).errors(chosen)
+        groups, more = BoundedQueries(visit.app.ledger, visit.actor).errors(chosen)
     else:
-        groups, more = list(visit.app.operations.dead_errors(chosen, actor=visit.actor)), False
+        groups, more = list(visit.app.operations.dead_letter_errors(chosen, actor=visit.actor)), False
     return visit.page(
         "errors.html",
         "deliveries",

@@ -14,7 +14,7 @@ from redrive.console.formatting import (
     DOES,
     REFUSALS,
     REFUSES,
-    Sign,
+    Badge,
     ago,
     dated,
     lasting,
@@ -25,16 +25,16 @@ from redrive.console.formatting import (
     sentence,
     tries_again,
 )
-from redrive.console.request_context import Visit
+from redrive.console.request_context import UserContext
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Category
 from redrive.domain.values import duration_us
-from redrive.insight.destination_health import Answers
+from redrive.insight.destination_health import ResponseSummary
 from redrive.insight.overview import Overview
-from redrive.insight.situation import Cause, Does, Situation, Standing
-from redrive.insight.stuck import LONG_US, Stuck
+from redrive.insight.situation import DestinationSummary, HealthLevel, OverallStatus, SystemSummary
+from redrive.insight.stuck import LONG_US, StuckDelivery
 from redrive.ledger.limits.pauses import gate_of
-from redrive.ledger.queries.filters import DeadFilter
+from redrive.ledger.queries.filters import DeadLetterFilter
 from redrive.ledger.records import DeadLetterView, PauseView
 
 _GROUPS: Final = {
@@ -52,10 +52,10 @@ _CHECK_HINTS: Final[Mapping[str, str]] = {
     Category.HTTP_3XX: "’s URL",
 }
 """Endings for "check the receiver", by failure category."""
-_BLOCKED_TEXT: Final[Mapping[Does, str]] = {
-    Does.BLOCKED: "has been rate limiting us",
-    Does.PAUSED: "has been paused",
-    Does.DISABLED: "has been disabled",
+_BLOCKED_TEXT: Final[Mapping[HealthLevel, str]] = {
+    HealthLevel.BLOCKED: "has been rate limiting us",
+    HealthLevel.PAUSED: "has been paused",
+    HealthLevel.DISABLED: "has been disabled",
 }
 _CLOSED: Final = frozenset({"paused", "disabled", "blocked", "breaker_open", "breaker_half_open"})
 """Reasons that block deliveries regardless of load."""
@@ -71,24 +71,24 @@ class Headline(NamedTuple):
     lead: str
 
 
-def show(visit: Visit) -> Response:
+def show(visit: UserContext) -> Response:
     """Render the overview page."""
     since = visit.given("since") or "3h"
     overview = Overview(visit.app.ledger)
     found = overview.situation(duration_us(since, "since"), tenant=visit.tenant)
     worst, drawn, told = found.worst, None, set()
     answers = worst.answers if worst is not None else None
-    if found.cause is Cause.FAILING and worst is not None and answers is not None:
+    if found.cause is OverallStatus.FAILING and worst is not None and answers is not None:
         answers, slices = overview.history(
             worst.destination, duration_us(since, "since"), failing_since_at=worst.since_at
         )
         drawn = bars(slices, found.now_at, worst.since_at)
-    if found.cause is Cause.PAUSED and found.pause is not None:
+    if found.cause is OverallStatus.PAUSED and found.pause is not None:
         told.add(str(found.pause.number))
-    if found.cause is Cause.KEPT_BACK and worst is not None:
+    if found.cause is OverallStatus.KEPT_BACK and worst is not None:
         told |= visit.paused(worst.destination)
     paused = _blocking_pause(found)
-    if found.cause is Cause.WAITS and paused is not None:
+    if found.cause is OverallStatus.WAITS and paused is not None:
         told.add(str(paused.number))
     return visit.page(
         "home.html",
@@ -110,7 +110,7 @@ def show(visit: Visit) -> Response:
         why=reason(worst) if worst is not None else "",
         matter=matter(worst) if worst is not None else "",
         last=_last(visit, found),
-        others=[one for one in found.standings[1:] if one.does >= Does.BREAKER],
+        others=[one for one in found.standings[1:] if one.does >= HealthLevel.BREAKER],
         paused=paused,
         over="" if paused is None else over(visit, paused),
         whose=[] if worst is None else visit.whose(worst.destination),
@@ -119,7 +119,7 @@ def show(visit: Visit) -> Response:
     )
 
 
-def _blocking_pause(found: Situation) -> PauseView | None:
+def _blocking_pause(found: SystemSummary) -> PauseView | None:
     """Return the pause that explains why due deliveries are not running, or None if no pause does.
 
     If no delivery is stuck, return the first active pause.
@@ -130,36 +130,36 @@ def _blocking_pause(found: Situation) -> PauseView | None:
     return next((one for one in found.pauses if why.code == "paused" and why.over == str(gate_of(one))), None)
 
 
-def over(visit: Visit, pause: PauseView) -> str:
+def over(visit: UserContext, pause: PauseView) -> str:
     """Return the CLI options that identify a pause's scope."""
     tenant, name = visit.destinations.get(pause.name, (None, pause.name))
     return f"--{pause.kind} {quoted(name)}" + (f" --tenant {quoted(tenant)}" if tenant else "")
 
 
-def _last(visit: Visit, found: Situation) -> DeadLetterView | None:
+def _last(visit: UserContext, found: SystemSummary) -> DeadLetterView | None:
     """Return the newest dead letter without a destination, if such jobs are the overview page's main problem.
 
     The overview links to this dead letter because there is no destination page to link to.
     """
-    if found.cause is not Cause.FAILING or found.worst is None or found.worst.destination:
+    if found.cause is not OverallStatus.FAILING or found.worst is None or found.worst.destination:
         return None
-    chosen = DeadFilter(tenant=visit.tenant, destination="")
-    return next(iter(visit.app.operations.dead(chosen, limit=1).items), None)
+    chosen = DeadLetterFilter(tenant=visit.tenant, destination="")
+    return next(iter(visit.app.operations.dead_letters(chosen, limit=1).items), None)
 
 
-def link(standing: Standing) -> str:
+def link(standing: DestinationSummary) -> str:
     """Return a destination's query parameter value."""
     return standing.destination or NOWHERE
 
 
-def sign(standing: Standing) -> Sign:
+def sign(standing: DestinationSummary) -> Badge:
     """Return a destination's status badge."""
-    if standing.does is Does.FAILS and standing.answers is not None and standing.answers.category in REFUSALS:
+    if standing.does is HealthLevel.FAILS and standing.answers is not None and standing.answers.category in REFUSALS:
         return REFUSES
     return DOES[standing.does]
 
 
-def columns(standings: Sequence[Standing]) -> list[tuple[str, list[str]]]:
+def columns(standings: Sequence[DestinationSummary]) -> list[tuple[str, list[str]]]:
     """Group the failure categories present into table columns."""
     there = {category for one in standings for category in one.dead}
     grouped = {category for members in _GROUPS.values() for category in members}
@@ -168,7 +168,7 @@ def columns(standings: Sequence[Standing]) -> list[tuple[str, list[str]]]:
     return [(name, members) for name, members in found if members]
 
 
-def matter(standing: Standing) -> str:
+def matter(standing: DestinationSummary) -> str:
     """Suggest which part of the receiver to check, based on its responses."""
     seen = standing.answers
     if seen is None or seen.category is None:
@@ -176,13 +176,13 @@ def matter(standing: Standing) -> str:
     return "’s URL" if seen.status == HTTPStatus.NOT_FOUND else _CHECK_HINTS.get(seen.category, "")
 
 
-def failure(standing: Standing) -> str:
+def failure(standing: DestinationSummary) -> str:
     """Describe a destination's latest failure: ``returned 401``."""
     seen = standing.answers
     return "" if seen is None or seen.category is None else said(seen.category, seen.status)
 
 
-def reason(standing: Standing) -> str:
+def reason(standing: DestinationSummary) -> str:
     """Suggest a reason for pausing a destination: ``returned 401 since 01:52 UTC``."""
     seen = standing.answers
     if seen is None or standing.since_at is None or seen.category is None:
@@ -191,27 +191,27 @@ def reason(standing: Standing) -> str:
     return f"{said(seen.category, seen.status)} since {minute(standing.since_at, at)}"
 
 
-def headline(visit: Visit, found: Situation) -> Headline:
+def headline(visit: UserContext, found: SystemSummary) -> Headline:
     """Summarize the overall status."""
     worst, now, due = found.worst, found.now_at, found.due
     many = plural(due.count, "delivery") if not due.more else f"{due} deliveries"
     oldest = "" if found.oldest_due_us is None else f", the oldest for {lasting(found.oldest_due_us)}"
-    if found.cause is Cause.EMPTY:
+    if found.cause is OverallStatus.EMPTY:
         ready = f"The ledger is ready, with {plural(found.workers, 'worker')} running."
         return Headline("todo", "", "No deliveries yet", ready)
-    if found.cause is Cause.NO_WORKER and not due.count:
+    if found.cause is OverallStatus.NO_WORKER and not due.count:
         told = "The replay will continue when you start a worker."
         return Headline("dead", "bad", "No worker is running, and a replay is waiting", told)
-    if found.cause is Cause.NO_WORKER:
+    if found.cause is OverallStatus.NO_WORKER:
         return Headline(
             "dead", "bad", f"No worker is running, and {many} {_are(due.count)} due", f"{many} waiting{oldest}."
         )
-    if found.cause is Cause.PAUSED and found.pause is not None:
+    if found.cause is OverallStatus.PAUSED and found.pause is not None:
         pause = found.pause
         ends = "resumed" if pause.until_at is None else f"{minute(pause.until_at, now)}"
         lead = f"Paused by {pause.actor} until {ends}: {pause.reason}. {many} waiting{oldest}."
         return Headline("pause", "warn", f"Everything has been paused since {minute(pause.paused_at, now)}", lead)
-    if found.cause is Cause.UNSERVED:
+    if found.cause is OverallStatus.UNSERVED:
         names = ", ".join(found.unserved[:5])
         return Headline(
             "warn",
@@ -219,13 +219,13 @@ def headline(visit: Visit, found: Situation) -> Headline:
             f"No running worker executes {names}",
             "Deliveries will wait until a worker with their handler starts.",
         )
-    if found.cause is Cause.FAILING and worst is not None:
+    if found.cause is OverallStatus.FAILING and worst is not None:
         return _failing(visit, worst, now)
-    if found.cause is Cause.KEPT_BACK and worst is not None:
+    if found.cause is OverallStatus.KEPT_BACK and worst is not None:
         return _blocked(visit, worst, found)
-    if found.cause is Cause.WAITS:
+    if found.cause is OverallStatus.WAITS:
         return _waits(visit, found, many)
-    if found.cause is Cause.DYING:
+    if found.cause is OverallStatus.DYING:
         died = f"Running, with {plural(found.dead, 'dead letter')} in the last {lasting(now - found.since_at)}"
         return Headline(
             "ok", "off", died, "Due deliveries are being processed. Dead letters are sent only if you replay them."
@@ -241,14 +241,14 @@ def _are(count: int, one: str = "is", many: str = "are") -> str:
     return one if count == 1 else many
 
 
-def waiting(one: Standing) -> str:
+def waiting(one: DestinationSummary) -> str:
     """Format a backlog as ``1 delivery is waiting`` or ``640 deliveries or more are waiting``."""
     if one.more:
         return f"{plural(one.waits, 'delivery')} or more are waiting"
     return f"{plural(one.waits, 'delivery')} {_are(one.waits)} waiting"
 
 
-def _waits(visit: Visit, found: Situation, many: str) -> Headline:
+def _waits(visit: UserContext, found: SystemSummary, many: str) -> Headline:
     """Build the overview page's headline about overdue deliveries or, if there are none, about active pauses."""
     now = found.now_at
     if found.stuck is not None:
@@ -263,14 +263,14 @@ def _waits(visit: Visit, found: Situation, many: str) -> Headline:
     )
 
 
-def _paused(visit: Visit, pause: PauseView) -> str:
+def _paused(visit: UserContext, pause: PauseView) -> str:
     """Return the display name of a pause's scope."""
     return (
         visit.called(pause.name) if pause.kind == GateKind.DESTINATION.label else f"{sentence(pause.kind)} {pause.name}"
     )
 
 
-def _why(visit: Visit, stuck: Stuck) -> str:
+def _why(visit: UserContext, stuck: StuckDelivery) -> str:
     """Explain a stuck delivery, hiding details of shared resources from tenant-restricted users."""
     reason, tenants = stuck.reason, visit.actor.tenants
     if tenants is None or reason.code == "no_worker":
@@ -280,7 +280,7 @@ def _why(visit: Visit, stuck: Stuck) -> str:
     return reason.text if reason.code in _CLOSED and reason.over in own else "the oldest delivery is still queued"
 
 
-def _others_unaffected(visit: Visit, found: Situation) -> bool:
+def _others_unaffected(visit: UserContext, found: SystemSummary) -> bool:
     """Return whether the least healthy destination is the only one blocked."""
     if len(found.pauses) > 1 or any(one.does and one.waits for one in found.standings[1:]):
         return False
@@ -289,24 +289,24 @@ def _others_unaffected(visit: Visit, found: Situation) -> bool:
     return (found.oldest_due_us or 0) < LONG_US
 
 
-def _blocked(visit: Visit, worst: Standing, found: Situation) -> Headline:
+def _blocked(visit: UserContext, worst: DestinationSummary, found: SystemSummary) -> Headline:
     now = found.now_at
     since = "" if worst.since_at is None else f" since {minute(worst.since_at, now)}"
     stands = f"{visit.called(worst.destination)} {_BLOCKED_TEXT[worst.does]}{since}"
     dead = plural(worst.total, "dead letter")
     title = f"{waiting(worst)}: {stands}" if worst.waits else f"{stands} and has {dead}"
     until = "" if worst.until_at is None else f", until {minute(worst.until_at, now)}"
-    by = "Paused by " if worst.does is Does.PAUSED else ""
+    by = "Paused by " if worst.does is HealthLevel.PAUSED else ""
     why = f"{by}{worst.why}{until}. " if worst.why else ""
     rest = "Other destinations are not affected." if _others_unaffected(visit, found) else ""
     return Headline(DOES[worst.does].icon, "warn", title, f"{why}{rest}".strip())
 
 
-def _failing(visit: Visit, worst: Standing, now: int) -> Headline:
+def _failing(visit: UserContext, worst: DestinationSummary, now: int) -> Headline:
     name = visit.called(worst.destination)
     since = "" if worst.since_at is None else f" since {minute(worst.since_at, now)}"
     seen = worst.answers
-    if worst.does is Does.BREAKER:
+    if worst.does is HealthLevel.BREAKER:
         title = sentence(f"the circuit breaker for {name} has been open{since}")
     else:
         refuses = seen is not None and seen.category in REFUSALS
@@ -316,10 +316,10 @@ def _failing(visit: Visit, worst: Standing, now: int) -> Headline:
     return Headline("dead", "bad", title, _consequence(seen, worst, now))
 
 
-def _consequence(seen: Answers | None, worst: Standing, now: int) -> str:
+def _consequence(seen: ResponseSummary | None, worst: DestinationSummary, now: int) -> str:
     """Explain how a destination's failures affect its waiting deliveries."""
     tried = "Deliveries are retried until they run out of attempts or expire, and then become dead letters."
-    if worst.does is Does.BREAKER and worst.until_at is not None:
+    if worst.does is HealthLevel.BREAKER and worst.until_at is not None:
         others = "; the others wait without using attempts" if worst.waits else ""
         tried = f"{tries_again(worst.until_at, now)}{others}."
     if seen is None or seen.category is None:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from starlette.responses import Response
 
-from redrive.console.request_context import Visit
+from redrive.console.request_context import UserContext
 
 
-def show(visit: Visit) -> Response:
+def show(visit: UserContext) -> Response:
     """Render the status legend and keyboard shortcuts."""
     return visit.page("help.html", "", "Legend and shortcuts")

@@ -6,14 +6,14 @@ from typing import Final
 
 from starlette.responses import Response
 
-from redrive.console.request_context import Visit
+from redrive.console.request_context import UserContext
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import InvalidInput
 
 _KINDS: Final = {kind.label: kind for kind in GateKind}
 
 
-def listed(visit: Visit) -> Response:
+def listed(visit: UserContext) -> Response:
     """List the pauses visible to the user."""
     return visit.page(
         "pauses.html",
@@ -25,7 +25,7 @@ def listed(visit: Visit) -> Response:
     )
 
 
-def resume(visit: Visit) -> Response:
+def resume(visit: UserContext) -> Response:
     """End a pause, so that its waiting deliveries can start."""
     kind = _KINDS.get(visit.form.get("kind", ""))
     if kind is None:

@@ -16,26 +16,26 @@ from redrive.console.filters import CATEGORIES, DOUBTS, WINDOWS
 from redrive.console.formatting import LEFT_OUT, dated
 from redrive.console.pages.destinations import trial
 from redrive.console.pages.redrives import checks, twice
-from redrive.console.request_context import Visit
+from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role
 from redrive.domain.gates import Rate
-from redrive.domain.recovery import ATTEMPTS, LeftOut
+from redrive.domain.recovery import ATTEMPTS, ExclusionReason
 from redrive.domain.release import CANARY, HALT_PERCENT
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
-from redrive.insight.bounded_queries import Glance
-from redrive.ledger.records import DeadCount
+from redrive.insight.bounded_queries import BoundedQueries
+from redrive.ledger.records import DeadLetterCount
 from redrive.operations.history import History
 from redrive.recovery.bulk_selection import still_waiting
 from redrive.recovery.evidence import ORIGIN_DEPTH
 from redrive.recovery.plans import RATE, Pacing
-from redrive.recovery.preview import Selection, Survey
+from redrive.recovery.preview import PlanPreview, Selection
 
 _RESUBMIT_S: Final = 60
 """Seconds during which resubmitting the same form returns the existing plan."""
 
 
-def selection(visit: Visit) -> Selection:
+def selection(visit: UserContext) -> Selection:
     """Build the dead-letter selection from the request."""
     ids = choosing.delivery_ids(visit)
     settled = visit.given("settled") is not None
@@ -44,7 +44,7 @@ def selection(visit: Visit) -> Selection:
     return Selection(deliveries=ids, doubts_settled=settled)
 
 
-def pacing(visit: Visit) -> Pacing:
+def pacing(visit: UserContext) -> Pacing:
     """Parse the form's rate, canary size, halt threshold and attempts. Raises :class:`InvalidInput`."""
     rate = visit.form.get("rate", "").strip()
     return Pacing(
@@ -61,16 +61,16 @@ def _whole(text: str, param: str) -> int:
     return int(text)
 
 
-class Looking(NamedTuple):
+class PendingPreview(NamedTuple):
     """Metadata of a large preview that runs in the background."""
 
-    counts: Sequence[DeadCount]
+    counts: Sequence[DeadLetterCount]
     frozen: Mapping[str, str]
     """The selection as query parameters, with absolute times."""
     begun_at: int
 
 
-class Making(NamedTuple):
+class PendingPlan(NamedTuple):
     """Metadata of a large plan that is being created in the background."""
 
     form: Mapping[str, str]
@@ -79,27 +79,27 @@ class Making(NamedTuple):
     """The task ID in the progress page's URL."""
 
 
-class Look(NamedTuple):
+class SelectionPreview(NamedTuple):
     """A preview of a selection.
 
     ``now`` is the current result. ``found`` is the same, unless nothing can be replayed because of pauses; it then
     shows the result after resuming.
     """
 
-    now: Survey
-    found: Survey
+    now: PlanPreview
+    found: PlanPreview
     settled: bool = False
     """Whether held unknown outcomes are included."""
     consent: str | None = None
     """The value of the ``settled`` parameter that includes them: a digest of exactly these deliveries."""
 
-    def summed(self) -> Look:
+    def summed(self) -> SelectionPreview:
         """Return a copy of the replay preview without its individual dead letters, small enough to cache."""
         return self._replace(now=_summed(self.now), found=_summed(self.found))
 
 
 @dataclass(frozen=True, slots=True)
-class _Summed(Survey):
+class _PreviewSummary(PlanPreview):
     """A replay preview that keeps the counts but not the individual dead letters, so that it can be cached."""
 
     many: int = 0
@@ -110,7 +110,7 @@ class _Summed(Survey):
         return self.many
 
 
-def _look(visit: Visit, chosen: Selection) -> Look:
+def _look(visit: UserContext, chosen: Selection) -> SelectionPreview:
     """Preview which of the selected dead letters a replay would include.
 
     Those left out because they may already have taken effect are included only if the user agreed to replay exactly
@@ -122,32 +122,32 @@ def _look(visit: Visit, chosen: Selection) -> Look:
         if chosen.deliveries or visit.given("settled") == consent:
             return look._replace(settled=True, consent=consent)
         return _preview(visit, replace(chosen, doubts_settled=False))._replace(consent=consent)
-    if LeftOut.IN_DOUBT in look.found.left_out:
+    if ExclusionReason.IN_DOUBT in look.found.left_out:
         return look._replace(consent=_preview(visit, replace(chosen, doubts_settled=True)).found.digest)
     return look
 
 
-def _preview(visit: Visit, chosen: Selection) -> Look:
-    now = found = visit.app.plans.look(chosen, actor=visit.actor)
-    if not now.selected and LeftOut.PAUSED in now.left_out:
-        found = visit.app.plans.look(chosen, actor=visit.actor, unpaused=True)
-    return Look(now, found)
+def _preview(visit: UserContext, chosen: Selection) -> SelectionPreview:
+    now = found = visit.app.plans.preview(chosen, actor=visit.actor)
+    if not now.selected and ExclusionReason.PAUSED in now.left_out:
+        found = visit.app.plans.preview(chosen, actor=visit.actor, unpaused=True)
+    return SelectionPreview(now, found)
 
 
-def _summed(found: Survey) -> Survey:
-    known = {each.name: getattr(found, each.name) for each in fields(Survey)}
-    return _Summed(**{**known, "letters": ()}, many=found.selected)
+def _summed(found: PlanPreview) -> PlanPreview:
+    known = {each.name: getattr(found, each.name) for each in fields(PlanPreview)}
+    return _PreviewSummary(**{**known, "letters": ()}, many=found.selected)
 
 
-def _counted(visit: Visit, chosen: Selection) -> Sequence[DeadCount]:
+def _counted(visit: UserContext, chosen: Selection) -> Sequence[DeadLetterCount]:
     """Count the dead letters that match the selection's filter, by destination and failure reason.
 
     The filter on unknown outcomes is ignored, because applying it requires inspecting each dead letter.
     """
-    return () if chosen.deliveries else visit.app.operations.dead_counts(replace(chosen.filter, ambiguous=None))
+    return () if chosen.deliveries else visit.app.operations.dead_letter_counts(replace(chosen.filter, ambiguous=None))
 
 
-def _frozen(visit: Visit, chosen: Selection, query: Mapping[str, str]) -> tuple[Selection, dict[str, str]]:
+def _frozen(visit: UserContext, chosen: Selection, query: Mapping[str, str]) -> tuple[Selection, dict[str, str]]:
     """Give a dead letter selection a fixed end time, and return it with the equivalent URL query parameters.
 
     This keeps dead letters created after the preview out of the plan. A selection by delivery ID is left unchanged.
@@ -158,14 +158,14 @@ def _frozen(visit: Visit, chosen: Selection, query: Mapping[str, str]) -> tuple[
     return replace(chosen, filter=fixed), {**query, **choosing.absolute_times(fixed)}
 
 
-def _cache_key(visit: Visit, query: Mapping[str, str]) -> Hashable:
+def _cache_key(visit: UserContext, query: Mapping[str, str]) -> Hashable:
     """Return a preview's cache key, which includes the user's access restrictions and the active pauses."""
     paused = frozenset((one.kind, one.name, one.paused_at) for one in visit.pauses)
     whose = (visit.actor.tenants, visit.actor.event_types, visit.tenant)
     return ("look", *whose, paused, visit.given("settled"), frozenset(query.items() - {("tenant", visit.tenant)}))
 
 
-def new(visit: Visit) -> Response:
+def new(visit: UserContext) -> Response:
     """Preview a replay without changing anything. Large selections are inspected in the background."""
     chosen, query = selection(visit), choosing.query(visit)
     task = visit.late.find(_cache_key(visit, query)) if visit.form or visit.given("each") is not None else None
@@ -177,7 +177,7 @@ def new(visit: Visit) -> Response:
         task = visit.late.begin(
             [_cache_key(visit, query), _cache_key(visit, frozen)],
             lambda: _look(visit, fixed).summed(),
-            about=Looking(counts, frozen, visit.now),
+            about=PendingPreview(counts, frozen, visit.now),
         )
         if not visit.form:
             return visit.go("/redrives/new", **_address(visit, query), each=1)
@@ -204,18 +204,22 @@ def new(visit: Visit) -> Response:
     )
 
 
-def _address(visit: Visit, query: Mapping[str, str]) -> dict[str, str | None]:
+def _address(visit: UserContext, query: Mapping[str, str]) -> dict[str, str | None]:
     """Return the query parameters for a link back to this replay preview, without the ``each`` parameter."""
     return {**query, "settled": visit.given("settled"), "reason": visit.request.query_params.get("reason")}
 
 
 def _plan(
-    visit: Visit, chosen: Selection, look: Look, frozen: Mapping[str, str], looked_at: int | None = None
+    visit: UserContext,
+    chosen: Selection,
+    look: SelectionPreview,
+    frozen: Mapping[str, str],
+    looked_at: int | None = None,
 ) -> Response:
     """Render the preview. ``looked_at`` is the start time of a background preview."""
     now, found = look.now, look.found
     query = choosing.query(visit)
-    kept = [one for one in (LeftOut.PAUSED, LeftOut.DESTINATION_DISABLED) if one in now.left_out]
+    kept = [one for one in (ExclusionReason.PAUSED, ExclusionReason.DESTINATION_DISABLED) if one in now.left_out]
     rules = visit.app.plans.rules()
     second = rules.needs_second(found.selected)
     return visit.page(
@@ -256,20 +260,20 @@ def _plan(
     )
 
 
-def _still_waiting(visit: Visit, found: Survey) -> bool:
+def _still_waiting(visit: UserContext, found: PlanPreview) -> bool:
     """Return whether the selection matches waiting deliveries, which need a retry instead of a replay."""
     if visit.given("delivery") is not None:
-        return LeftOut.UNDER_WAY in found.left_out
+        return ExclusionReason.UNDER_WAY in found.left_out
     waiting = still_waiting(choosing.dead_filter(visit))
-    return bool(Glance(visit.app.ledger, visit.actor).deliveries(waiting, after=None, limit=1).items)
+    return bool(BoundedQueries(visit.app.ledger, visit.actor).deliveries(waiting, after=None, limit=1).items)
 
 
-def _fingerprint(found: Survey, *, second: bool) -> str:
+def _fingerprint(found: PlanPreview, *, second: bool) -> str:
     """Return a fingerprint of the previewed action, which is checked when the form is submitted."""
     return f"{'approve' if second else 'send'} {found.digest}"
 
 
-def _blocked_destination(visit: Visit, found: Survey) -> dict[str, Any]:
+def _blocked_destination(visit: UserContext, found: PlanPreview) -> dict[str, Any]:
     """Return template variables that describe the destination whose dead letters were left out of a replay preview.
 
     ``shut`` is the destination, or None unless there is exactly one. ``trial`` is its last test result if it is paused.
@@ -283,7 +287,7 @@ def _blocked_destination(visit: Visit, found: Survey) -> dict[str, Any]:
     return {"shut": shut, "trial": trial(done, pause.paused_at)}
 
 
-def _violated_rule(visit: Visit, found: Survey) -> str | None:
+def _violated_rule(visit: UserContext, found: PlanPreview) -> str | None:
     """Return why this replay plan would be rejected, or None, so that the preview page can suggest a remedy.
 
     ``tenants`` and ``many`` mean too many tenants or deliveries for the user's role. ``proof`` means that a fix is
@@ -298,13 +302,13 @@ def _violated_rule(visit: Visit, found: Survey) -> str | None:
     return "proof" if rules.proof_for & set(found.causes) and found.without_change(restart_counts=True) else None
 
 
-def _suggested_reason(visit: Visit, found: Survey) -> str:
+def _suggested_reason(visit: UserContext, found: PlanPreview) -> str:
     """Suggest a replay reason from the fixes recorded in the ledger."""
     known = [dated(one.text, visit.now) for one in found.evidence if one.name != ORIGIN_DEPTH]
     return "; ".join(known[:3]) if all(one.ok for one in found.evidence) else ""
 
 
-def options(visit: Visit, query: Mapping[str, str]) -> list[str]:
+def options(visit: UserContext, query: Mapping[str, str]) -> list[str]:
     """Return the equivalent CLI options, using the destination's name instead of its ID."""
     named = dict(query)
     if named.get("destination") in visit.destinations:
@@ -313,7 +317,7 @@ def options(visit: Visit, query: Mapping[str, str]) -> list[str]:
     return choosing.cli_options(named)
 
 
-def create(visit: Visit) -> Response:
+def create(visit: UserContext) -> Response:
     """Create the plan, and start it unless it needs approval. A double submission creates one plan.
 
     If the selection no longer matches the preview, nothing is created and the updated preview is shown.
@@ -338,7 +342,7 @@ def create(visit: Visit) -> Response:
     task = visit.late.begin(
         [pressed, (str(visit.actor), number)],
         make,
-        about=Making(visit.form, many, number),
+        about=PendingPlan(visit.form, many, number),
         good_s=_RESUBMIT_S,
         beside=beside,
         decided=True,
@@ -348,14 +352,14 @@ def create(visit: Visit) -> Response:
     return visit.go(f"/redrives/making/{task.about.number}", **_address(visit, choosing.query(visit)))
 
 
-def _make(visit: Visit, chosen: Selection, how: Pacing, reason: str, *, beside: bool) -> str:
+def _make(visit: UserContext, chosen: Selection, how: Pacing, reason: str, *, beside: bool) -> str:
     """Create the plan if it matches the preview, start it unless it needs approval, and return its ID."""
     look = _look(visit, chosen)
     second = visit.app.plans.rules().needs_second(look.now.selected)
     if look.now.selected and visit.seen.get("plan") != _fingerprint(look.now, second=second):
         if beside:  # replace the cached preview, so that the next page shows the current selection
             query = choosing.query(visit)
-            about = Looking(_counted(visit, chosen), query, visit.now)
+            about = PendingPreview(_counted(visit, chosen), query, visit.now)
             visit.late.begin([_cache_key(visit, query)], look.summed, about=about, beside=False)
         raise Conflict("the plan has changed since the preview", param="plan", hint="review it and submit again")
     chosen = replace(chosen, doubts_settled=look.settled)
@@ -365,7 +369,7 @@ def _make(visit: Visit, chosen: Selection, how: Pacing, reason: str, *, beside: 
     return view.id
 
 
-def making(visit: Visit) -> Response:
+def making(visit: UserContext) -> Response:
     """Show progress while a large plan is created, then redirect to the plan or show the error."""
     task = visit.late.find((str(visit.actor), visit.request.path_params["number"]))
     if task is None:

@@ -6,24 +6,24 @@ from typing import Final
 
 from starlette.responses import Response
 
-from redrive.console.formatting import Sign, plural
-from redrive.console.request_context import Visit
+from redrive.console.formatting import Badge, plural
+from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, permit
 
 _SIGNS: Final = {
-    "unavailable": Sign("dead", "bad", "unavailable"),
-    "missing": Sign("dead", "bad", "missing"),
-    "no_worker": Sign("warn", "warn", "no worker"),
-    "paused": Sign("pause", "warn", "paused"),
-    "backlog": Sign("warn", "warn", "backpressure"),
-    "import_stopped": Sign("warn", "warn", "import stopped"),
-    "dead_messages": Sign("warn", "warn", "dead letters"),
-    "ok": Sign("ok", "off", "healthy"),
+    "unavailable": Badge("dead", "bad", "unavailable"),
+    "missing": Badge("dead", "bad", "missing"),
+    "no_worker": Badge("warn", "warn", "no worker"),
+    "paused": Badge("pause", "warn", "paused"),
+    "backlog": Badge("warn", "warn", "backpressure"),
+    "import_stopped": Badge("warn", "warn", "import stopped"),
+    "dead_messages": Badge("warn", "warn", "dead letters"),
+    "ok": Badge("ok", "off", "healthy"),
 }
 """The badge of each state, most serious first."""
 
 
-def listed(visit: Visit) -> Response:
+def listed(visit: UserContext) -> Response:
     """List the configured queues, least healthy first."""
     permit(visit.actor, Role.VIEWER, "view queues", None)
     found = sorted(visit.app.queue_status(), key=lambda one: list(_SIGNS).index(one.state))

@@ -10,25 +10,25 @@ from starlette.responses import Response, StreamingResponse
 
 from redrive.console import background_queries as late
 from redrive.console import filters as choosing
-from redrive.console.background_queries import Task
-from redrive.console.charts import Bars, pace, portions
+from redrive.console.background_queries import BackgroundQuery
+from redrive.console.charts import BarChart, pace, portions
 from redrive.console.formatting import LEFT_OUT, SKIPPED, ago, clock, dated, plural, sentence
 from redrive.console.pages.home import Headline
-from redrive.console.pages.redrives import Check, bounds, sign, twice
-from redrive.console.request_context import Visit
+from redrive.console.pages.redrives import PreflightCheck, bounds, sign, twice
+from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, permit
 from redrive.domain.gates import Rate
 from redrive.domain.recovery_rules import is_same_person
-from redrive.domain.release import State
+from redrive.domain.release import ReplayState
 from redrive.errors import Conflict, InvalidInput
 from redrive.insight.overview import Overview
 from redrive.ledger.queries.filters import AuditFilter
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.operations.audit import csv_lines
-from redrive.operations.audit_descriptions import Change
+from redrive.operations.audit_descriptions import AuditChange
 from redrive.recovery.obstacles import Obstacle
-from redrive.recovery.plans import Item
-from redrive.recovery.preview import Group
+from redrive.recovery.plans import ReplayItem
+from redrive.recovery.preview import PreviewGroup
 
 _PAGE: Final = 1_000
 _STILL_DEAD: Final = ("held", "expired", "elsewhere")
@@ -49,12 +49,12 @@ _STEPS: Final = {
 }
 
 
-def show(visit: Visit) -> Response:
+def show(visit: UserContext) -> Response:
     """Render the page for the replay's current state."""
     view = _found(visit)
     standing, now = view.standing(visit.now), visit.now
     steps = visit.app.audit.list(AuditFilter(target=view.id), limit=100, actor=visit.actor).items
-    planned = standing is State.PLANNED
+    planned = standing is ReplayState.PLANNED
     reasons = [] if planned else visit.app.releases.reasons(view.id)
     asked = visit.given("changes") if planned and view.needs_approval else None
     changes = None if asked is None else _changes(visit, view, seen=asked == _SEEN)
@@ -79,7 +79,7 @@ def show(visit: Visit) -> Response:
         changes=changes,
         twice=twice(
             visit,
-            [Group(**one) for one in view.shown.get("groups", ())],
+            [PreviewGroup(**one) for one in view.shown.get("groups", ())],
             view.created_at,
             view.shown.get("ambiguities", {}),
         ),
@@ -96,7 +96,7 @@ def show(visit: Visit) -> Response:
     )
 
 
-def _changes(visit: Visit, view: RedriveView, *, seen: bool) -> Task:
+def _changes(visit: UserContext, view: RedriveView, *, seen: bool) -> BackgroundQuery:
     """Return a task that compares a replay plan with the dead letters that match its selection now.
 
     If ``seen`` is true, a recent task is reused.
@@ -113,12 +113,12 @@ def _changes(visit: Visit, view: RedriveView, *, seen: bool) -> Task:
     )
 
 
-def _approval_check(visit: Visit, view: RedriveView) -> Iterator[Check]:
+def _approval_check(visit: UserContext, view: RedriveView) -> Iterator[PreflightCheck]:
     """Yield the approval check, if the plan is awaiting approval."""
     if view.awaits_approval and visit.may(Role.APPROVER) and not is_same_person(visit.actor, view.author):
-        yield Check("yes", "ok", "Approval", "You can approve: you are an approver and not the requester")
+        yield PreflightCheck("yes", "ok", "Approval", "You can approve: you are an approver and not the requester")
     elif view.awaits_approval:
-        yield Check("todo", "warn", "Approval required", f"An approver other than {view.author} must approve")
+        yield PreflightCheck("todo", "warn", "Approval required", f"An approver other than {view.author} must approve")
 
 
 def canary(first: Mapping[str, int]) -> str:
@@ -128,19 +128,19 @@ def canary(first: Mapping[str, int]) -> str:
     return ", ".join([told, *(f"{first[state]:,} {word}" for state, word in others.items() if state in first)])
 
 
-def _pace(visit: Visit, view: RedriveView) -> Bars | None:
+def _pace(visit: UserContext, view: RedriveView) -> BarChart | None:
     """Chart the recent throughput of a running or halted replay."""
-    if view.standing(visit.now) not in (State.RELEASING, State.HALTED) or view.started_at is None:
+    if view.standing(visit.now) not in (ReplayState.RELEASING, ReplayState.HALTED) or view.started_at is None:
         return None
-    since, went_out = Overview(visit.app.ledger).went_out(view.number, view.reached)
+    since, went_out = Overview(visit.app.ledger).replay_history(view.number, view.reached)
     return pace(went_out, max(since, view.started_at), visit.now, view.rate)
 
 
-def download(visit: Visit) -> Response:
+def download(visit: UserContext) -> Response:
     """Stream each delivery's result as CSV, oldest first."""
     view = _found(visit)
 
-    def items() -> Iterator[Item]:
+    def items() -> Iterator[ReplayItem]:
         after = None
         while True:
             page, after = visit.app.plans.items(view.id, actor=visit.actor, after=after, limit=_PAGE)
@@ -149,24 +149,24 @@ def download(visit: Visit) -> Response:
                 return
 
     named = {"content-disposition": f'attachment; filename="{view.id}.csv"'}
-    columns = [each.name for each in fields(Item)]
+    columns = [each.name for each in fields(ReplayItem)]
     return StreamingResponse(csv_lines(items(), columns), media_type="text/csv; charset=utf-8", headers=named)
 
 
-def _found(visit: Visit) -> RedriveView:
+def _found(visit: UserContext) -> RedriveView:
     view = visit.app.plans.show(visit.request.path_params["id"], actor=visit.actor)
     if len(tenants := view.shown.get("tenants", ())) == 1:
         visit.about(tenants[0])
     return view
 
 
-def typed(visit: Visit, view: RedriveView) -> str:
+def typed(visit: UserContext, view: RedriveView) -> str:
     """Return the confirmation text that prevents accidental approval: the destination name or the delivery count."""
     found = {group["destination"] for group in view.shown.get("groups", ()) if group["again"]}
     return visit.called(found.pop()) if len(found) == 1 else str(view.selected)
 
 
-def step(one: Change) -> tuple[int, str, str, str]:
+def step(one: AuditChange) -> tuple[int, str, str, str]:
     """Format an audit entry as (time, icon, tone, text)."""
     entry = one.entry
     icon, tone, word = _STEPS.get(entry.action, ("", "", one.did))
@@ -176,20 +176,20 @@ def step(one: Change) -> tuple[int, str, str, str]:
     return entry.at, icon, tone, f"{word}{itself}{reason}"
 
 
-def headline(visit: Visit, view: RedriveView, obstacles: Sequence[Obstacle] = ()) -> Headline:
+def headline(visit: UserContext, view: RedriveView, obstacles: Sequence[Obstacle] = ()) -> Headline:
     """Summarize a replay's progress."""
     now, progress, to = visit.now, view.progress, visit.targets(view)
     standing = view.standing(now)
     noun, verb = "dead letter", "replay"
     if view.is_resend:
         noun, verb = "event", "backfill" if view.selection["backfill"] else "resend"
-    if standing is State.PLANNED:
+    if standing is ReplayState.PLANNED:
         many = plural(view.selected, noun)
         asked = f"Requested by {view.author} at {clock(view.created_at, now)}: “{view.reason}”."
         if view.awaits_approval:
             return Headline("todo", "warn", f"{verb.capitalize()} {many} to {to}?", asked)
         return Headline("plan", "", f"Ready to {verb} {many} to {to}", asked)
-    if standing is State.RELEASING and all(one.stale for one in visit.app.operations.workers()):
+    if standing is ReplayState.RELEASING and all(one.stale for one in visit.app.operations.workers()):
         waits = plural(progress.to_go + progress.under_way, "delivery")
         title = f"No worker is running: {waits} waiting"
         return Headline(
@@ -198,7 +198,7 @@ def headline(visit: Visit, view: RedriveView, obstacles: Sequence[Obstacle] = ()
     if obstacles:
         title = f"{progress.delivered:,} of {progress.selected:,} delivered; the {verb} is delayed"
         return Headline("pause", "warn", title, " ".join(f"{sentence(dated(one.text, now))}." for one in obstacles))
-    if standing is State.RELEASING:
+    if standing is ReplayState.RELEASING:
         left = round(progress.to_go * 1e6 / view.pace.per_second)
         ends = (
             f"; finishing at about {clock(now + left, now)}"
@@ -210,7 +210,7 @@ def headline(visit: Visit, view: RedriveView, obstacles: Sequence[Obstacle] = ()
         return Headline(
             "go", "run", title, f"The replay halts automatically if more than {view.halt_percent}% fail.{share}"
         )
-    if standing is State.HALTED:
+    if standing is ReplayState.HALTED:
         by = "you" if view.decided_by == visit.actor else view.decided_by
         who = "automatically" if view.decided_by == "redrive" else f"by {by}"
         title = f"Halted {who} at {clock(view.decided_at or now, now)}: {progress.to_go:,} not sent"
@@ -221,7 +221,7 @@ def headline(visit: Visit, view: RedriveView, obstacles: Sequence[Obstacle] = ()
     ended = view.ended_at or now
     began = f"Started at {clock(view.started_at, now)} and ended at " if view.started_at is not None else "Ended at "
     lead = f"{began}{clock(ended, now)} ({ago(ended, now)})."
-    if standing is State.DONE:
+    if standing is ReplayState.DONE:
         result = "published and not seen again" if view.has_imports else "delivered"
         title = f"Done: {progress.delivered:,} of {progress.selected:,} were {result}"
         title += f", {progress.failed:,} failed again" if progress.failed else ""
@@ -233,11 +233,11 @@ def headline(visit: Visit, view: RedriveView, obstacles: Sequence[Obstacle] = ()
 # --- actions -----------------------------------------------------------------------------------------
 
 
-def _reason(visit: Visit) -> str:
+def _reason(visit: UserContext) -> str:
     return visit.form.get("reason", "")
 
 
-def decide(visit: Visit) -> Response:
+def decide(visit: UserContext) -> Response:
     """Approve and start exactly the displayed plan, or reject it."""
     view, plans = _found(visit), visit.app.plans
     if visit.form.get("decision") == "reject":
@@ -253,29 +253,29 @@ def decide(visit: Visit) -> Response:
     return visit.go(f"/redrives/{view.id}")
 
 
-def start(visit: Visit) -> Response:
+def start(visit: UserContext) -> Response:
     """Start a plan that is approved or needs no approval."""
     view = visit.app.releases.start(_found(visit).id, actor=visit.actor, attended=True)
     return visit.go(f"/redrives/{view.id}")
 
 
-def halt(visit: Visit) -> Response:
+def halt(visit: UserContext) -> Response:
     """Halt the replay. Also succeeds if it is already halted or finished."""
     view = _found(visit)
     try:
         visit.app.releases.halt(view.id, reason=_reason(visit) or "halted from the console", actor=visit.actor)
     except Conflict:
-        if _found(visit).state is State.RELEASING:
+        if _found(visit).state is ReplayState.RELEASING:
             raise
     return visit.go(f"/redrives/{view.id}")
 
 
-def _rate(visit: Visit) -> Rate | None:
+def _rate(visit: UserContext) -> Rate | None:
     text = visit.form.get("rate", "").strip()
     return Rate.parse(f"{text}/s" if text.isdecimal() else text) if text else None
 
 
-def resume(visit: Visit) -> Response:
+def resume(visit: UserContext) -> Response:
     """Resume the replay, optionally at a different rate."""
     view = visit.app.releases.resume(
         _found(visit).id, reason=_reason(visit), actor=visit.actor, rate=_rate(visit), attended=True
@@ -283,7 +283,7 @@ def resume(visit: Visit) -> Response:
     return visit.go(f"/redrives/{view.id}")
 
 
-def set_rate(visit: Visit) -> Response:
+def set_rate(visit: UserContext) -> Response:
     """Change the replay's rate, up to the planned rate."""
     rate = _rate(visit)
     if rate is None:
@@ -292,7 +292,7 @@ def set_rate(visit: Visit) -> Response:
     return visit.go(f"/redrives/{view.id}")
 
 
-def end(visit: Visit) -> Response:
+def end(visit: UserContext) -> Response:
     """End the replay permanently. Unsent deliveries remain dead letters."""
     view = visit.app.releases.end(_found(visit).id, reason=_reason(visit), actor=visit.actor)
     return visit.go(f"/redrives/{view.id}")

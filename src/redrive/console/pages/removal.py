@@ -5,11 +5,11 @@ from __future__ import annotations
 from starlette.responses import Response
 
 from redrive.console.pages.settings import requested_destination
-from redrive.console.request_context import Visit
+from redrive.console.request_context import UserContext
 from redrive.errors import InvalidInput
 
 
-def show(visit: Visit) -> Response:
+def show(visit: UserContext) -> Response:
     """Render the preview, or the summary of a destination that is already removed."""
     found = requested_destination(visit)
     return visit.page(
@@ -22,7 +22,7 @@ def show(visit: Visit) -> Response:
     )
 
 
-def remove(visit: Visit) -> Response:
+def remove(visit: UserContext) -> Response:
     """Remove the destination if the user has typed its name."""
     found = requested_destination(visit)
     if not found.removed and visit.form.get("name", "").strip() != found.name:

@@ -9,7 +9,7 @@ from starlette.responses import Response
 from redrive.console import filters
 from redrive.console.formatting import LEFT_OUT
 from redrive.console.pages.plan import pacing
-from redrive.console.request_context import Visit
+from redrive.console.request_context import UserContext
 from redrive.domain.recovery import ATTEMPTS
 from redrive.domain.release import CANARY, HALT_PERCENT
 from redrive.errors import Conflict, InvalidInput
@@ -22,7 +22,7 @@ _RESUBMIT_S: Final = 60
 """Seconds during which resubmitting the same form returns the existing plan."""
 
 
-def _selection(visit: Visit) -> Resend | None:
+def _selection(visit: UserContext) -> Resend | None:
     """Build the selection, with a fixed end time. Return None until the user has chosen a destination and a start."""
     if delivery := visit.given("delivery"):
         return Resend(deliveries=(visit.app.operations.show(delivery, actor=visit.actor).id,))
@@ -41,13 +41,13 @@ def _selection(visit: Visit) -> Resend | None:
     )
 
 
-def new(visit: Visit) -> Response:
+def new(visit: UserContext) -> Response:
     """Render the filters and, once they are set, the preview."""
     query = {name: visit.given(name) for name in _PARAMETERS}
     preview: dict[str, Any] = {"found": None}
     try:
         if chosen := _selection(visit):
-            found = visit.app.plans.look(chosen, actor=visit.actor)
+            found = visit.app.plans.preview(chosen, actor=visit.actor)
             times = {"since": chosen.since, "until": chosen.until}
             preview = {
                 "found": found,
@@ -63,7 +63,7 @@ def new(visit: Visit) -> Response:
     return visit.page("resend.html", "redrives", "Resend events", query=query, defaults=defaults, **preview)
 
 
-def create(visit: Visit) -> Response:
+def create(visit: UserContext) -> Response:
     """Create the previewed plan, and start it unless it needs approval. A double submission creates one plan."""
     filters.check_posted(visit)
     chosen, plans = _selection(visit), visit.app.plans
@@ -72,7 +72,7 @@ def create(visit: Visit) -> Response:
     how, reason = pacing(visit), visit.form.get("reason", "")
 
     def make() -> str:
-        found = plans.look(chosen, actor=visit.actor)
+        found = plans.preview(chosen, actor=visit.actor)
         if visit.seen.get("digest") != found.digest:
             raise Conflict("the selection has changed since the preview", hint="review it and submit again")
         start = visit.seen.get("action") == "send"

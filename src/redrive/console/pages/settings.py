@@ -8,7 +8,7 @@ from typing import Any, Final
 from starlette.responses import Response
 
 from redrive.console.pages.destinations import gate_at
-from redrive.console.request_context import Visit
+from redrive.console.request_context import UserContext
 from redrive.domain.gates import Gate, GateKind, Limit
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.values import check_reason, duration_us
@@ -27,14 +27,14 @@ _CONFLICT_HINT: Final = (
 )
 
 
-def requested_destination(visit: Visit) -> Destination:
+def requested_destination(visit: UserContext) -> Destination:
     """Return the requested destination. Raises :class:`NotFound` if it is unknown or another tenant's."""
     destination = visit.app.destinations.get(str(visit.request.path_params["id"]), actor=visit.actor)
     visit.about(destination.tenant)
     return destination
 
 
-def show(visit: Visit) -> Response:
+def show(visit: UserContext) -> Response:
     """Render the settings forms."""
     found = requested_destination(visit)
     gate = gate_at(visit, Gate(GateKind.DESTINATION, found.destination_id))
@@ -68,7 +68,7 @@ def _limits(gate: GateView | None) -> dict[str, str]:
     return {"rate": rate or "", "concurrency": "" if places is None else str(places)}
 
 
-def limit(visit: Visit) -> Response:
+def limit(visit: UserContext) -> Response:
     """Set the rate and concurrency limits for all workers. Raises :class:`Conflict` after a concurrent edit."""
     found, reason = requested_destination(visit), visit.form.get("reason", "")
     check_reason(reason)
@@ -108,7 +108,7 @@ def _time(us: int) -> str:
     return span(us).replace("min", "m").replace(" ", "")
 
 
-def change(visit: Visit) -> Response:
+def change(visit: UserContext) -> Response:
     """Save the edited fields. Raises :class:`Conflict` after a concurrent edit."""
     found = requested_destination(visit)
     if visit.seen.get("edition") != found.settings.digest():
@@ -120,15 +120,15 @@ def change(visit: Visit) -> Response:
     return visit.go(f"/destinations/{found.destination_id}")
 
 
-def _save(visit: Visit, found: Destination, made: DestinationSettings) -> None:
+def _save(visit: UserContext, found: Destination, made: DestinationSettings) -> None:
     reason = visit.form.get("reason", "")
     check_reason(reason)
-    visit.app.destinations.change(
+    visit.app.destinations.update(
         found.destination_id, made, tenant=found.tenant, actor=visit.actor, reason=reason, current=found.settings
     )
 
 
-def _read(settings: DestinationSettings, visit: Visit) -> DestinationSettings:
+def _read(settings: DestinationSettings, visit: UserContext) -> DestinationSettings:
     shown = _shown(settings)
     given = {name: text.strip() for name, text in visit.form.items() if text.strip() != shown.get(name)}
     changes: dict[str, Any] = {"url": given["url"]} if given.get("url") else {}
@@ -163,7 +163,7 @@ def _policy(base: Policy, changes: dict[str, Any]) -> Policy:
         raise InvalidInput(exc.message, param=exc.param, hint=exc.hint) from None
 
 
-def rotate(visit: Visit) -> Response:
+def rotate(visit: UserContext) -> Response:
     """Rotate the signing secret. The old secrets also sign requests during the overlap period."""
     found, ref, reason = (
         requested_destination(visit),

@@ -10,9 +10,9 @@ from typing import Final, NamedTuple
 from starlette.responses import Response
 
 from redrive.cleanup.report import SweepView, TenantView
-from redrive.console.formatting import Sign, ago, clock, lasting, plural, sentence
+from redrive.console.formatting import Badge, ago, clock, lasting, plural, sentence
 from redrive.console.pages.home import Headline
-from redrive.console.request_context import Visit
+from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, permit
 from redrive.domain.handlers import SWEEP
 from redrive.domain.schedule import CatchUp, Schedule, instant
@@ -24,20 +24,20 @@ _LISTED: Final = 30
 _MAX_RUNS: Final = 1_000
 _TENANTS: Final = 200
 _ENDED: Final = {
-    "delivered": Sign("ok", "off", "complete"),
-    "no_op": Sign("noop", "off", "nothing to do"),
-    "dead": Sign("dead", "bad", "dead"),
-    "cancelled": Sign("off", "off", "cancelled"),
-    "waiting": Sign("wait", "", "waiting"),
-    "leased": Sign("run", "run", "running"),
+    "delivered": Badge("ok", "off", "complete"),
+    "no_op": Badge("noop", "off", "nothing to do"),
+    "dead": Badge("dead", "bad", "dead"),
+    "cancelled": Badge("off", "off", "cancelled"),
+    "waiting": Badge("wait", "", "waiting"),
+    "leased": Badge("run", "run", "running"),
 }
 _DECIDED: Final = {
-    "requested": Sign("todo", "", "requested"),
-    "superseded": Sign("off", "off", "superseded by a later run"),
-    "outside_window": Sign("off", "off", "missed the catch-up window"),
-    "overlap_skipped": Sign("noop", "off", "skipped: previous run still active"),
-    "paused": Sign("pause", "warn", "paused"),
-    "edited": Sign("off", "off", "skipped: schedule changed"),
+    "requested": Badge("todo", "", "requested"),
+    "superseded": Badge("off", "off", "superseded by a later run"),
+    "outside_window": Badge("off", "off", "missed the catch-up window"),
+    "overlap_skipped": Badge("noop", "off", "skipped: previous run still active"),
+    "paused": Badge("pause", "warn", "paused"),
+    "edited": Badge("off", "off", "skipped: schedule changed"),
 }
 _WHY: Final = {
     "requested": "waiting for a worker to start it",
@@ -48,25 +48,25 @@ _WHY: Final = {
     "edited": "the schedule was changed before this run started",
 }
 """Reasons that a scheduled time has no run."""
-SOME_DEAD: Final = Sign("dead", "bad", "partly failed")
-_DID_NOT: Final = Sign("noop", "off", "did not run")
+SOME_DEAD: Final = Badge("dead", "bad", "partly failed")
+_DID_NOT: Final = Badge("noop", "off", "did not run")
 _STATES: Final = {
-    "dead": Sign("dead", "bad", "dead"),
-    "running": Sign("run", "run", "running"),
-    "waiting": Sign("wait", "", "waiting"),
-    "cancelled": Sign("off", "off", "cancelled"),
-    "disabled": Sign("off", "warn", "disabled"),
-    "blocked": Sign("warn", "warn", "incomplete: rows blocked"),
-    "done": Sign("ok", "off", "complete"),
-    "narrowed": Sign("noop", "off", "nothing to do: retention extended"),
-    "held": Sign("noop", "off", "nothing to do: legal hold"),
-    "empty": Sign("noop", "off", "nothing to do"),
-    "gone": Sign("noop", "off", "nothing to do: tenant removed"),
+    "dead": Badge("dead", "bad", "dead"),
+    "running": Badge("run", "run", "running"),
+    "waiting": Badge("wait", "", "waiting"),
+    "cancelled": Badge("off", "off", "cancelled"),
+    "disabled": Badge("off", "warn", "disabled"),
+    "blocked": Badge("warn", "warn", "incomplete: rows blocked"),
+    "done": Badge("ok", "off", "complete"),
+    "narrowed": Badge("noop", "off", "nothing to do: retention extended"),
+    "held": Badge("noop", "off", "nothing to do: legal hold"),
+    "empty": Badge("noop", "off", "nothing to do"),
+    "gone": Badge("noop", "off", "nothing to do: tenant removed"),
 }
 _STATE_ORDER: Final = list(_STATES)
 
 
-class Line(NamedTuple):
+class ScheduleRow(NamedTuple):
     """A schedule and its recent runs, oldest first."""
 
     schedule: ScheduleView
@@ -75,40 +75,40 @@ class Line(NamedTuple):
     """Scheduled time of the latest of these runs that completed."""
     missed: str | None
     """Description of the catch-up policy. None if another application defines the schedule."""
-    unfinished: Mapping[int, Sign]
+    unfinished: Mapping[int, Badge]
     """The state of each run whose sweep is not complete, by due time."""
 
 
-class Run(NamedTuple):
+class RunSummary(NamedTuple):
     """A scheduled run or a sweep, with its result."""
 
     at: int
     name: str
-    sign: Sign
+    sign: Badge
     delivery: str | None
     sweep: SweepView | None
     why: str | None
     """Why the run was skipped or is incomplete."""
 
 
-def sign(one: OccurrenceView) -> Sign:
+def sign(one: OccurrenceView) -> Badge:
     """Return a scheduled run's status badge."""
     if one.decision == "run":
         return _ENDED.get(one.disposition or "delivered", _ENDED["delivered"])
     return _DECIDED.get(one.decision, _DECIDED["edited"])
 
 
-def stands(one: SweepView) -> Sign:
+def stands(one: SweepView) -> Badge:
     """Return a sweep's status badge."""
     if one.cancelled_at is not None:
-        return Sign("off", "warn", "cancelled")
+        return Badge("off", "warn", "cancelled")
     if one.ended_at is not None and one.disabled:
-        return Sign("off", "warn", "policy disabled")
+        return Badge("off", "warn", "policy disabled")
     if one.awaits_confirmation:
-        return Sign("pause", "warn", "awaiting confirmation")
+        return Badge("pause", "warn", "awaiting confirmation")
     if one.problem is not None:
-        return Sign("warn", "warn", "incomplete")
-    return Sign("ok", "off", "complete") if one.ended_at is not None else Sign("run", "run", "running")
+        return Badge("warn", "warn", "incomplete")
+    return Badge("ok", "off", "complete") if one.ended_at is not None else Badge("run", "run", "running")
 
 
 def _disabled_reason(one: SweepView) -> str | None:
@@ -118,7 +118,7 @@ def _disabled_reason(one: SweepView) -> str | None:
     return f"the policy was disabled or changed before {plural(one.disabled, 'partition')} finished"
 
 
-def listed(visit: Visit) -> Response:
+def listed(visit: UserContext) -> Response:
     """List schedules, their runs and sweeps."""
     permit(visit.actor, Role.VIEWER, "view schedules", None)
     schedules, last = visit.app.schedules, _last(visit)
@@ -132,7 +132,7 @@ def listed(visit: Visit) -> Response:
     past = {one.name: schedules.history(one.name, limit=max(last, _RUNS)) for one in known}
     rules = {one.name: schedules.rules(one.name) for one in known}
     lines = [_line(visit, one, past[one.name], rules[one.name]) for one in known]
-    broken = {one.id: visit.app.sweeps.broken(one) if one.problem else None for one in found}
+    broken = {one.id: visit.app.sweeps.describe_failure(one) if one.problem else None for one in found}
     runs = _runs(past, found, broken, rules)
     return visit.page(
         "sweeps.html",
@@ -148,7 +148,7 @@ def listed(visit: Visit) -> Response:
     )
 
 
-def _last(visit: Visit) -> int:
+def _last(visit: UserContext) -> int:
     """Parse the ``last`` parameter: the number of runs to list."""
     text = visit.given("last") or str(_LISTED)
     if not text.isdecimal() or not 1 <= int(text[:9]) <= _MAX_RUNS:
@@ -156,7 +156,7 @@ def _last(visit: Visit) -> int:
     return int(text)
 
 
-def _unfinished(visit: Visit, rules: Schedule | None) -> dict[int, Sign]:
+def _unfinished(visit: UserContext, rules: Schedule | None) -> dict[int, Badge]:
     """Return the state of a schedule's recent sweeps that are not complete, by due time."""
     if rules is None or rules.handler != SWEEP:
         return {}
@@ -167,7 +167,7 @@ def _unfinished(visit: Visit, rules: Schedule | None) -> dict[int, Sign]:
     return {one.due_at: stands(one) for one in found if not one.is_whole}
 
 
-def _line(visit: Visit, one: ScheduleView, past: Sequence[OccurrenceView], rules: Schedule | None) -> Line:
+def _line(visit: UserContext, one: ScheduleView, past: Sequence[OccurrenceView], rules: Schedule | None) -> ScheduleRow:
     unfinished = _unfinished(visit, rules)
     succeeded = (run.due_at for run in past[:_RUNS] if run.disposition in ("delivered", "no_op"))
     complete = next((due_at for due_at in succeeded if due_at not in unfinished), None)
@@ -176,7 +176,7 @@ def _line(visit: Visit, one: ScheduleView, past: Sequence[OccurrenceView], rules
         what = {CatchUp.LATEST: "run the latest", CatchUp.ALL: "run all", CatchUp.SKIP: "skip"}
         missed = what[rules.catch_up]
         missed += "" if rules.catch_up is CatchUp.SKIP else f", up to {lasting(rules.window_us)} late"
-    return Line(one, past[:_RUNS][::-1], complete, missed, unfinished)
+    return ScheduleRow(one, past[:_RUNS][::-1], complete, missed, unfinished)
 
 
 def _runs(
@@ -184,10 +184,10 @@ def _runs(
     found: Sequence[SweepView],
     broken: Mapping[str, str | None],
     rules: Mapping[str, Schedule | None],
-) -> list[Run]:
+) -> list[RunSummary]:
     """Merge scheduled runs and sweeps, newest first. A run that started a sweep is listed as that sweep."""
     runs = [
-        Run(
+        RunSummary(
             one.due_at,
             one.id,
             SOME_DEAD if broken[one.id] else stands(one),
@@ -206,7 +206,7 @@ def _runs(
                 continue
             ran = one.decision in ("run", "requested")
             runs.append(
-                Run(
+                RunSummary(
                     one.due_at,
                     f"{name}:{instant(one.due_at)}",
                     sign(one) if ran else _DID_NOT,
@@ -218,7 +218,7 @@ def _runs(
     return sorted(runs, key=lambda run: (-run.at, run.name))
 
 
-def _headline(lines: Sequence[Line], broken: Run | None, sweeps: Sequence[SweepView]) -> Headline:
+def _headline(lines: Sequence[ScheduleRow], broken: RunSummary | None, sweeps: Sequence[SweepView]) -> Headline:
     dead = [one.schedule.name for one in lines if one.runs and sign(one.runs[-1]).tone == "bad"]
     idle = [one.schedule.name for one in lines if not one.schedule.live and one.schedule.paused_at is None]
     if broken is not None:
@@ -252,7 +252,7 @@ def took(one: SweepView) -> str | None:
     return None if one.ended_at is None else lasting(max(0, one.ended_at - one.began_at))
 
 
-def show(visit: Visit) -> Response:
+def show(visit: UserContext) -> Response:
     """Render a sweep's page."""
     permit(visit.actor, Role.VIEWER, "view sweeps", None)
     sweeps = visit.app.sweeps
@@ -281,7 +281,7 @@ def show(visit: Visit) -> Response:
     )
 
 
-def confirm(visit: Visit) -> Response:
+def confirm(visit: UserContext) -> Response:
     """Confirm and start a sweep that would delete a larger fraction of the rows than ``max_share`` allows."""
     sweep = visit.request.path_params["id"]
     visit.app.sweeps.confirm(sweep, reason=visit.form.get("reason", ""), actor=visit.actor)

@@ -4,22 +4,26 @@ from __future__ import annotations
 
 from starlette.responses import Response
 
-from redrive.console.formatting import Sign, ago, plural
+from redrive.console.formatting import Badge, ago, plural
 from redrive.console.pages.home import Headline
-from redrive.console.request_context import Visit
+from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, permit
 from redrive.insight.overview import Overview
 from redrive.insight.why import Insight
 from redrive.ledger.stats.fleet import ListedWorker
 
-RUNNING, SILENT, GONE = Sign("run", "run", "running"), Sign("warn", "warn", "unresponsive"), Sign("dead", "bad", "lost")
+RUNNING, SILENT, GONE = (
+    Badge("run", "run", "running"),
+    Badge("warn", "warn", "unresponsive"),
+    Badge("dead", "bad", "lost"),
+)
 
 
-def listed(visit: Visit) -> Response:
+def listed(visit: UserContext) -> Response:
     """List the workers that have not shut down cleanly."""
     permit(visit.actor, Role.VIEWER, "view workers", None)
     found, now = visit.app.operations.workers(), visit.now
-    figures = Insight(visit.app.ledger).figures()
+    figures = Insight(visit.app.ledger).statistics()
     well = [one for one in found if not one.silent]
     unserved = Overview(visit.app.ledger).unserved()
     times = [(one.next_at, one.name) for one in visit.app.schedules.list() if one.paused_at is None]
@@ -56,6 +60,6 @@ def listed(visit: Visit) -> Response:
     )
 
 
-def sign(one: ListedWorker) -> Sign:
+def sign(one: ListedWorker) -> Badge:
     """Return a worker's status badge."""
     return GONE if one.stale else SILENT if one.silent else RUNNING

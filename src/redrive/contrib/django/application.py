@@ -18,8 +18,8 @@ from redrive.contrib.django.databases import is_testing, ledger_url, sqlite_url,
 from redrive.contrib.django.worker_connections import fit_to_pools, prepare_connections
 from redrive.errors import ConfigError
 from redrive.ledger import opening
-from redrive.ledger.base import Ledger, Order
-from redrive.producer.rejections import Rejections
+from redrive.ledger.base import Ledger, WriteRequest
+from redrive.producer.rejections import RejectionCounter
 from redrive.worker.settings import WorkerSettings
 
 T = TypeVar("T")
@@ -117,7 +117,7 @@ class DjangoRedrive(Redrive):
             is_off_limits = is_testing() and not self.has_test_database
             shared = None if is_off_limits else ledger_url(self.connection, self.config.ledger_parameters)
             self._followed, self._shared_url = state, shared
-            self.rejections = Rejections()  # or close() would write their counts to the previous ledger
+            self.rejections = RejectionCounter()  # or close() would write their counts to the previous ledger
             self.close()
             self.url = shared or sqlite_url(temporary_database())
             if shared is None:
@@ -129,12 +129,12 @@ class DjangoRedrive(Redrive):
         is_shared = self._shared_url is not None and url.startswith(self._shared_url)  # a sandbox appends its schema
         return connection if is_shared and connection.in_atomic_block else None
 
-    def _take(self, order: Order[T], connection: Any) -> T:
+    def _take(self, order: WriteRequest[T], connection: Any) -> T:
         if connection is None and (connection := self.current_transaction()) is not None and order.path == self.path:
             order = replace(order, path=self._path_of(connection))
         return super()._take(order, connection)
 
-    async def _take_async(self, order: Order[T], connection: Any) -> T:
+    async def _take_async(self, order: WriteRequest[T], connection: Any) -> T:
         # Async code is in a transaction if a sync caller opened one around async_to_sync().
         if connection is None and await sync_to_async(self.current_transaction)() is not None:
             return await sync_to_async(self._take)(order, None)

@@ -9,8 +9,8 @@ from typing import Final
 
 from redrive.domain.policy import Policy
 from redrive.domain.units import HOUR, Microseconds
-from redrive.insight.tuning.history import Fate
-from redrive.insight.tuning.recovery import AGES_US, EXHAUSTED, MIN_INCIDENTS, Recovery, age_bracket
+from redrive.insight.tuning.history import RetryResult
+from redrive.insight.tuning.recovery import AGES_US, EXHAUSTED, MIN_INCIDENTS, RecoveryEstimate, age_bracket
 from redrive.insight.tuning.survival import EPSILON, interval
 from redrive.ledger.records import Record
 from redrive.ledger.times import span, utc
@@ -24,7 +24,7 @@ _BLOCKED_SHARE: Final = 0.25
 """Warn if blocked retries account for more than this share of the time between attempts."""
 
 
-class Verdict(enum.StrEnum):
+class AdviceVerdict(enum.StrEnum):
     """Whether the history supports a recommendation. The values appear in JSON output."""
 
     RECOMMENDED = "recommended"
@@ -44,7 +44,7 @@ class Caveat(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Budget(Record):
+class RecommendedBudget(Record):
     """A recommended retry budget, and its effect had it applied to the history."""
 
     max_attempts: int
@@ -66,13 +66,13 @@ class Budget(Record):
 class Advice(Record):
     """The conclusion from one history."""
 
-    verdict: Verdict
+    verdict: AdviceVerdict
     summary: str
-    recommendation: Budget | None
+    recommendation: RecommendedBudget | None
     caveats: tuple[Caveat, ...]
 
 
-def advise(recovery: Recovery, target: float = TARGET, touch_cost: int = 0) -> Advice:
+def advise(recovery: RecoveryEstimate, target: float = TARGET, touch_cost: int = 0) -> Advice:
     """Recommend the smallest budget that captures a share of the recoveries.
 
     Args:
@@ -90,27 +90,27 @@ def advise(recovery: Recovery, target: float = TARGET, touch_cost: int = 0) -> A
         f"Counting each incident once, {budget.max_attempts} attempts capture {budget.captured:.1%} of recoveries, "
         f"with a backoff ceiling of {span(budget.cap_us)} and an age budget of {span(budget.max_age_us)}."
     )
-    return Advice(Verdict.RECOMMENDED, summary, budget, (*_risks(recovery, budget, target), *caveats))
+    return Advice(AdviceVerdict.RECOMMENDED, summary, budget, (*_risks(recovery, budget, target), *caveats))
 
 
-def _too_little(recovery: Recovery) -> tuple[Verdict, str] | None:
+def _too_little(recovery: RecoveryEstimate) -> tuple[AdviceVerdict, str] | None:
     """Explain why there are too few observations, or return None if there are enough."""
     if not recovery.history.totals.failed_first:
-        return Verdict.NO_RETRYABLE_FAILURES, "Cannot tell: no retryable failure has used an attempt."
+        return AdviceVerdict.NO_RETRYABLE_FAILURES, "Cannot tell: no retryable failure has used an attempt."
     if recovery.recovered_incidents >= MIN_INCIDENTS:
         return None
     if recovery.incidents >= MIN_INCIDENTS and not recovery.recovered_incidents:
-        return Verdict.NO_RECOVERIES, (
+        return AdviceVerdict.NO_RECOVERIES, (
             f"Cannot tell: no delivery had recovered by attempt {recovery.last_attempt}, where the history ends. "
             "If these failures can never succeed, classify them as permanent. Otherwise, allow more attempts."
         )
-    return Verdict.TOO_THIN, (
+    return AdviceVerdict.TOO_THIN, (
         f"Cannot tell: the history is too thin. A recommendation needs {MIN_INCIDENTS} separate incidents with a "
         f"recovery, and this history has {recovery.recovered_incidents}. Keep the current policy."
     )
 
 
-def _cut_off(recovery: Recovery, attempts: int, target: float) -> tuple[Verdict, str] | None:
+def _cut_off(recovery: RecoveryEstimate, attempts: int, target: float) -> tuple[AdviceVerdict, str] | None:
     """Explain why unobserved recoveries could change the result, or return None if they are unlikely to."""
     curve = recovery.attempt_curve
     tolerated = curve.recovered[-1] * (1 / target - 1) + EPSILON
@@ -120,39 +120,39 @@ def _cut_off(recovery: Recovery, attempts: int, target: float) -> tuple[Verdict,
         if failure.fate in EXHAUSTED:
             exhausted_at = max(exhausted_at, failure.attempts)
             replayed += weight * failure.replayed
-            expired += weight * (failure.fate == Fate.EXPIRED and failure.attempts < attempts + _PLATEAU)
+            expired += weight * (failure.fate == RetryResult.EXPIRED and failure.attempts < attempts + _PLATEAU)
     if replayed > tolerated:
-        return Verdict.CUT_OFF, (
+        return AdviceVerdict.CUT_OFF, (
             f"Cannot tell: the history is cut off by the retry budget. {replayed:.1%} of failed deliveries exhausted "
             "it and succeeded when replayed. Unless they needed a manual fix, raise max_attempts and max_age."
         )
     if expired > tolerated:
-        return Verdict.CUT_OFF, (
+        return AdviceVerdict.CUT_OFF, (
             f"Cannot tell: the history is cut off by the age budget. {expired:.1%} of failed deliveries expired before "
             "recovery levelled off. Raise max_age and collect more history."
         )
     if curve.unresolved <= tolerated or exhausted_at >= attempts + _PLATEAU:
         return None
     if exhausted_at == recovery.last_attempt:
-        return Verdict.CUT_OFF, (
+        return AdviceVerdict.CUT_OFF, (
             f"Cannot tell: the history is cut off at attempt {exhausted_at}, before recovery levelled off, with "
             f"{curve.unresolved:.1%} of failed deliveries still failing. Raise max_attempts to at least "
             f"{attempts + _PLATEAU} and collect more history."
         )
-    return Verdict.UNFINISHED, (
+    return AdviceVerdict.UNFINISHED, (
         f"Cannot tell yet: {curve.unresolved:.1%} of failed deliveries are still pending, or were stopped, and may "
         f"need more than {recovery.last_attempt} attempts. Try again when pending deliveries have finished."
     )
 
 
-def _cheapest(recovery: Recovery, minimum: int, touch_cost: int) -> int:
+def _cheapest(recovery: RecoveryEstimate, minimum: int, touch_cost: int) -> int:
     """Return the attempt cap, from ``minimum`` up, with the lowest total cost of attempts and dead letters."""
     made, recovered = recovery.counts.at_risk(), recovery.counts.recovered
     caps = range(minimum, recovery.last_attempt + 1)
     return min(caps, key=lambda cap: sum(made[: cap + 1]) + touch_cost * sum(recovered[cap + 1 :]))
 
 
-def _budget(recovery: Recovery, attempts: int, target: float) -> Budget:
+def _budget(recovery: RecoveryEstimate, attempts: int, target: float) -> RecommendedBudget:
     """Complete an attempt cap with the smallest backoff ceiling and age budget that lose none of its recoveries."""
     totals, curve = recovery.history.totals, recovery.attempt_curve
     observed = max(recovery.policies.values(), key=lambda policy: policy.max_attempts)
@@ -160,12 +160,12 @@ def _budget(recovery: Recovery, attempts: int, target: float) -> Budget:
     ceiling = max(observed.delay(attempts - 1, 1.0), recovery.policy.floor)
     schedule = _backoff(observed, attempts, 1.0) + attempts * totals.longest_attempt_us
     oldest = max(
-        one.age_us for one, _ in recovery.weighted() if one.fate == Fate.RECOVERED and one.attempts <= attempts
+        one.age_us for one, _ in recovery.weighted() if one.fate == RetryResult.RECOVERED and one.attempts <= attempts
     )
     max_age = AGES_US[age_bracket(max(oldest, totals.longest_wait_us + schedule) + 1)]
     if totals.expired_waiting or max(oldest, totals.longest_wait_us) < recovery.policy.max_age < max_age:
         max_age = max(recovery.policy.max_age, oldest + 1)
-    return Budget(
+    return RecommendedBudget(
         max_attempts=attempts,
         cap_us=ceiling,
         max_age_us=max(max_age, min(recovery.policy.max_age, _MIN_AGE_US)),
@@ -181,7 +181,7 @@ def _backoff(policy: Policy, attempts: int, u: float) -> int:
     return sum(policy.delay(attempt, u) for attempt in range(1, attempts))
 
 
-def _risks(recovery: Recovery, budget: Budget, target: float) -> Iterator[Caveat]:
+def _risks(recovery: RecoveryEstimate, budget: RecommendedBudget, target: float) -> Iterator[Caveat]:
     arrivals = recovery.history.arrivals
     before, after = (
         min(_backoff(policy, policy.max_attempts, 0.5), policy.max_age)
@@ -199,7 +199,7 @@ def _risks(recovery: Recovery, budget: Budget, target: float) -> Iterator[Caveat
             f"Deliveries would also expire after {span(budget.max_age_us)} in a backlog, behind a circuit breaker or "
             "without a worker. If they must survive longer waits, keep your current max_age when you apply the change.",
         )
-    lost = budget.recoveries_lost / recovery.fates[Fate.RECOVERED]
+    lost = budget.recoveries_lost / recovery.fates[RetryResult.RECOVERED]
     if lost > 2 * (1 - target):
         yield Caveat(
             "large_incident",
@@ -220,7 +220,7 @@ def _risks(recovery: Recovery, budget: Budget, target: float) -> Iterator[Caveat
         )
 
 
-def _evidence_caveats(recovery: Recovery) -> Iterator[Caveat]:
+def _evidence_caveats(recovery: RecoveryEstimate) -> Iterator[Caveat]:
     history, totals = recovery.history, recovery.history.totals
     if history.retained_since is not None:
         yield Caveat(

@@ -12,22 +12,29 @@ from itertools import islice
 from operator import sub
 from typing import Final, NamedTuple
 
-from redrive.domain.delivery import AFTER_SUCCESS, Cause, Disposition
+from redrive.domain.delivery import AFTER_SUCCESS, DeadLetterCause, Disposition
 from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.outcome import Flag, OutcomeKind
 from redrive.domain.policy import Policy
 from redrive.ledger.base import Ledger
 from redrive.ledger.records import Record
-from redrive.ledger.stats.attempt_history import Attempt, Delivery, Selection, Successes, complete_since, pages
+from redrive.ledger.stats.attempt_history import (
+    HistoryAttempt,
+    HistoryDelivery,
+    HistoryFilter,
+    Successes,
+    complete_since,
+    pages,
+)
 from redrive.ledger.tables.policies import policy_of
 
 # Plain values, because enum operations are slow in a loop over every attempt.
 _UNCOUNTED: Final = Flag.TOLD_TO_WAIT.value
 _UNKNOWN: Final = OutcomeKind.UNKNOWN.value
-_IMPORTED: Final = Cause.IMPORTED.value
+_IMPORTED: Final = DeadLetterCause.IMPORTED.value
 
 
-class Fate(enum.IntEnum):
+class RetryResult(enum.IntEnum):
     """The result of retrying a delivery. After any but the first two, it is unknown whether it would have recovered."""
 
     RECOVERED = 0
@@ -39,7 +46,7 @@ class Fate(enum.IntEnum):
     """Cancelled, held for review, or completed by a late result."""
 
 
-class Failure(NamedTuple):
+class FailedDelivery(NamedTuple):
     """A delivery whose first counted attempt failed with a retryable or unknown outcome."""
 
     first_at: int
@@ -51,7 +58,7 @@ class Failure(NamedTuple):
     replayed: int
     """1 if a replay later delivered it."""
     category: int
-    """The first failure's category, as a value of :attr:`History.categories`."""
+    """The first failure's category, as a value of :attr:`RetryHistory.categories`."""
     unknown: int
     """1 if the first failure may have taken effect."""
     policy_version: int
@@ -65,13 +72,13 @@ class Timeline:
         self.successes = array("q")
         self._failures = array("q")
 
-    def add(self, failure: Failure) -> None:
+    def add(self, failure: FailedDelivery) -> None:
         """Store a failed delivery."""
         self._failures.extend(failure)
 
-    def failures(self) -> Iterator[Failure]:
+    def failures(self) -> Iterator[FailedDelivery]:
         """Iterate over the failed deliveries."""
-        return map(Failure._make, zip(*[iter(self._failures)] * len(Failure._fields), strict=True))
+        return map(FailedDelivery._make, zip(*[iter(self._failures)] * len(FailedDelivery._fields), strict=True))
 
 
 @dataclass(slots=True)
@@ -98,7 +105,7 @@ class Totals(Record):
     longest_attempt_us: int = 0
 
 
-class History:
+class RetryHistory:
     """The history of the owner of a retry policy: a webhook destination or a handler."""
 
     def __init__(self, handler: str, retained_since: int | None) -> None:
@@ -130,7 +137,7 @@ class History:
         timeline.first_attempts.fromlist(group.started_at)
         timeline.successes.fromlist(group.started_at)
 
-    def add(self, delivery: Delivery, attempts: Sequence[Attempt]) -> None:
+    def add(self, delivery: HistoryDelivery, attempts: Sequence[HistoryAttempt]) -> None:
         """Include a delivery."""
         totals = self.totals
         totals.deliveries += 1
@@ -138,7 +145,7 @@ class History:
         timeline = self.timelines[delivery.destination]
         counted = self._add_attempts(delivery, attempts)
         if not counted:
-            totals.expired_waiting += delivery.cause == Cause.AGE_EXHAUSTED
+            totals.expired_waiting += delivery.cause == DeadLetterCause.AGE_EXHAUSTED
             return
         first, last = counted[0], counted[-1]
         born_at = delivery.due_at + delivery.paused_us
@@ -153,12 +160,12 @@ class History:
             totals.rejected_first += 1
         else:
             totals.failed_first += 1
-            failure = Failure(
+            failure = FailedDelivery(
                 first_at=first.started_at,
                 last_failed_at=(counted[-2] if succeeded else last).started_at,
                 attempts=last.number,
                 age_us=max(0, last.started_at - born_at),
-                fate=Fate.RECOVERED if succeeded else self._fate(delivery, last),
+                fate=RetryResult.RECOVERED if succeeded else self._fate(delivery, last),
                 replayed=delivery.cause is not None and delivery.disposition in AFTER_SUCCESS.values(),
                 category=self.categories.setdefault(first.category, len(self.categories)),
                 unknown=first.outcome == _UNKNOWN,
@@ -166,7 +173,7 @@ class History:
             )
             timeline.add(failure)
 
-    def _add_attempts(self, delivery: Delivery, attempts: Sequence[Attempt]) -> list[Attempt]:
+    def _add_attempts(self, delivery: HistoryDelivery, attempts: Sequence[HistoryAttempt]) -> list[HistoryAttempt]:
         """Add attempts to the totals, and return those that counted against the retry budget."""
         totals, counted = self.totals, []
         totals.attempts += len(attempts)
@@ -188,24 +195,28 @@ class History:
             previous = attempt
         return counted
 
-    def _fate(self, delivery: Delivery, last: Attempt) -> Fate:
+    def _fate(self, delivery: HistoryDelivery, last: HistoryAttempt) -> RetryResult:
         """Classify a delivery whose last attempt failed."""
         if last.outcome == OutcomeKind.PERMANENT:
-            return Fate.REJECTED
-        if delivery.cause == Cause.AGE_EXHAUSTED:
-            return Fate.EXPIRED
+            return RetryResult.REJECTED
+        if delivery.cause == DeadLetterCause.AGE_EXHAUSTED:
+            return RetryResult.EXPIRED
         if last.number >= self.policies[delivery.policy_version].max_attempts:
-            return Fate.OUT_OF_ATTEMPTS
-        return Fate.PENDING if delivery.cause is None and delivery.disposition <= Disposition.LEASED else Fate.STOPPED
+            return RetryResult.OUT_OF_ATTEMPTS
+        return (
+            RetryResult.PENDING
+            if delivery.cause is None and delivery.disposition <= Disposition.LEASED
+            else RetryResult.STOPPED
+        )
 
 
 def read_histories(
     ledger: Ledger,
-    selection: Selection,
+    selection: HistoryFilter,
     *,
     max_pages: int | None = None,
     progress: Callable[[int], None] = lambda deliveries: None,
-) -> list[History]:
+) -> list[RetryHistory]:
     """Read one history per webhook destination and per job handler, those with the most failures first.
 
     Args:
@@ -216,12 +227,12 @@ def read_histories(
     """
     complete, now = ledger.read_sync(complete_since), ledger.estimate()
     retained_since = complete if complete > selection.since else None
-    histories: dict[tuple[str, str], History] = {}
+    histories: dict[tuple[str, str], RetryHistory] = {}
 
-    def history_of(source: Delivery | Successes) -> History:
+    def history_of(source: HistoryDelivery | Successes) -> RetryHistory:
         owner = source.handler, source.destination if has_registered_destinations(source.handler) else ""
         if owner not in histories:
-            histories[owner] = History(source.handler, retained_since)
+            histories[owner] = RetryHistory(source.handler, retained_since)
         history, version = histories[owner], source.policy_version
         if version not in history.policies:
             history.policies[version] = ledger.read_sync(partial(policy_of, version=version))

@@ -11,7 +11,7 @@ from typing import Final
 
 from redrive.domain.policy import Policy
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND, TEN_YEARS
-from redrive.insight.tuning.history import Failure, Fate, History
+from redrive.insight.tuning.history import FailedDelivery, RetryHistory, RetryResult
 from redrive.insight.tuning.incidents import WINDOW_US, incident_numbers
 from redrive.insight.tuning.survival import Curve, LifeTable, interval, resample
 from redrive.ledger.records import Record
@@ -25,7 +25,7 @@ AGES_US: Final = (
     TEN_YEARS,
 )
 """The upper bounds of the age brackets."""
-EXHAUSTED: Final = (Fate.OUT_OF_ATTEMPTS, Fate.EXPIRED)
+EXHAUSTED: Final = (RetryResult.OUT_OF_ATTEMPTS, RetryResult.EXPIRED)
 _MAX_BLOCKS: Final = 200
 """Above this many incidents, the bootstrap draws blocks of consecutive incidents, which bounds its cost."""
 
@@ -61,7 +61,7 @@ class CategoryRow(Record):
     rates: tuple[float, ...]
 
 
-class Recovery:
+class RecoveryEstimate:
     """Recovery estimates for one history.
 
     Args:
@@ -70,7 +70,7 @@ class Recovery:
             are left out, because their attempt numbers stand for different times.
     """
 
-    def __init__(self, history: History, policy: Policy | None = None) -> None:
+    def __init__(self, history: RetryHistory, policy: Policy | None = None) -> None:
         self.history = history
         self.policy = policy or history.policies[history.newest[1]]
         self.policies = {version: one for version, one in history.policies.items() if _same_backoff(one, self.policy)}
@@ -81,7 +81,7 @@ class Recovery:
         for incident, failure in self._failures():
             self._sizes[incident] += 1
             self._last_attempts[incident] = max(self._last_attempts[incident], failure.attempts)
-            if failure.fate == Fate.RECOVERED:
+            if failure.fate == RetryResult.RECOVERED:
                 recovering.add(incident)
         self.failed = self._sizes.total()
         self.incidents = len(self._sizes)
@@ -89,13 +89,13 @@ class Recovery:
         self.last_attempt = max(self._last_attempts.values(), default=1)
         self._tabulate()
 
-    def _failures(self) -> Iterator[tuple[int, Failure]]:
+    def _failures(self) -> Iterator[tuple[int, FailedDelivery]]:
         for timeline in self.history.timelines.values():
             for failure in timeline.failures():
                 if failure.policy_version in self.policies:
                     yield self._incident_of[failure.first_at // WINDOW_US], failure
 
-    def weighted(self) -> Iterator[tuple[Failure, float]]:
+    def weighted(self) -> Iterator[tuple[FailedDelivery, float]]:
         """Yield each failed delivery with its weight. The weights add up to 1."""
         for incident, failure in self._failures():
             yield failure, 1 / (self._sizes[incident] * self.incidents)
@@ -111,7 +111,7 @@ class Recovery:
         self.fates = Counter[int]()
         for incident, failure in self._failures():
             weight = 1 / self._sizes[incident]
-            recovered, rejected = failure.fate == Fate.RECOVERED, failure.fate == Fate.REJECTED
+            recovered, rejected = failure.fate == RetryResult.RECOVERED, failure.fate == RetryResult.REJECTED
             block_of[incident].add(failure.attempts, weight, recovered, rejected)
             self._categories[failure.category].add(failure.attempts, weight, recovered, rejected)
             self.counts.add(failure.attempts, 1, recovered, rejected)

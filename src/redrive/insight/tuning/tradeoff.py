@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from redrive.insight.tuning.history import Fate
-from redrive.insight.tuning.recovery import Recovery
+from redrive.insight.tuning.history import RetryResult
+from redrive.insight.tuning.recovery import RecoveryEstimate
 from redrive.insight.tuning.survival import LifeTable
 
 
@@ -18,14 +18,14 @@ class Tradeoff(NamedTuple):
     slowest_us: int
 
 
-def tradeoffs(recovery: Recovery) -> list[Tradeoff]:
+def tradeoffs(recovery: RecoveryEstimate) -> list[Tradeoff]:
     """Evaluate each cap at which a delivery recovered, and the last observed attempt."""
     totals, table = recovery.history.totals, LifeTable.empty(recovery.last_attempt)
     slowest = [0] * len(table.ended)
     for failure, _ in recovery.weighted():
-        if failure.fate not in (Fate.PENDING, Fate.STOPPED):
-            table.add(failure.attempts, 1, recovered=failure.fate == Fate.RECOVERED, lost=False)
-        if failure.fate == Fate.RECOVERED:
+        if failure.fate not in (RetryResult.PENDING, RetryResult.STOPPED):
+            table.add(failure.attempts, 1, recovered=failure.fate == RetryResult.RECOVERED, lost=False)
+        if failure.fate == RetryResult.RECOVERED:
             slowest[failure.attempts] = max(slowest[failure.attempts], failure.age_us)
     # Failures with another backoff are left out, so the other deliveries are reduced in proportion.
     included = recovery.failed / max(totals.failed_first, 1)

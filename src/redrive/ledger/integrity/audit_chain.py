@@ -28,7 +28,7 @@ _PAGE: Final = 500
 _LOWEST: Final = -(2**63)
 
 
-class Damage(enum.StrEnum):
+class TamperingKind(enum.StrEnum):
     """The kind of tampering found in the audit log."""
 
     EDITED = "edited"
@@ -42,11 +42,11 @@ class Damage(enum.StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Wrong(Record):
+class InvalidAuditEntry(Record):
     """The first invalid audit entry and the kind of tampering found."""
 
     entry: int
-    how: Damage
+    how: TamperingKind
     message: str
 
 
@@ -84,7 +84,7 @@ class ChainReport(Record):
     """The result of verifying the audit log's hash chain."""
 
     entries: int
-    wrong: tuple[Wrong, ...]
+    wrong: tuple[InvalidAuditEntry, ...]
     """The first break in the chain, then the first checkpoint mismatch. Empty if the log is intact."""
     more: int
     """Number of further breaks in the chain after the first."""
@@ -143,7 +143,7 @@ def examine(
     top = checkpoint(ledger).entry
     last, previous = 0, GENESIS
     entries = more = 0
-    first: Wrong | None = None
+    first: InvalidAuditEntry | None = None
     for number, *row, digest in _rows(ledger):
         entries += 1
         if progress is not None and entries % _PAGE == 0:
@@ -177,12 +177,16 @@ def _span(first: int, last: int) -> str:
     return f"entry {first:,} is" if first == last else f"entries {first:,} to {last:,} are"
 
 
-def _classify_break(ledger: Ledger, last: int, previous: bytes, number: int, row: list[Any], digest: bytes) -> Wrong:
+def _classify_break(
+    ledger: Ledger, last: int, previous: bytes, number: int, row: list[Any], digest: bytes
+) -> InvalidAuditEntry:
     """Classify the tampering when an entry does not chain to its predecessor ``last``."""
     if number < 1:
-        return Wrong(number, Damage.INSERTED, f"entry {number:,} was inserted: numbering starts at 1")
+        return InvalidAuditEntry(
+            number, TamperingKind.INSERTED, f"entry {number:,} was inserted: numbering starts at 1"
+        )
     if number != last + 1:
-        return Wrong(last + 1, Damage.REMOVED, f"{_span(last + 1, number - 1)} missing")
+        return InvalidAuditEntry(last + 1, TamperingKind.REMOVED, f"{_span(last + 1, number - 1)} missing")
     after = 0 if audit_digest(GENESIS, *row) == digest else None  # this entry's original predecessor
     following = None  # the previous entry's original successor
     for other, *theirs, its in _rows(ledger):
@@ -191,19 +195,25 @@ def _classify_break(ledger: Ledger, last: int, previous: bytes, number: int, row
         if following is None and audit_digest(previous, *theirs) == its:
             following = other
     if after is not None and after > number:
-        return Wrong(number, Damage.REORDERED, f"entry {number:,} was moved: it was written after entry {after:,}")
-    if after is not None:
-        return Wrong(after + 1, Damage.INSERTED, f"{_span(after + 1, last)} not in the original chain: inserted later")
-    if following is not None:
-        return Wrong(
-            number, Damage.INSERTED, f"{_span(number, following - 1)} not in the original chain: inserted later"
+        return InvalidAuditEntry(
+            number, TamperingKind.REORDERED, f"entry {number:,} was moved: it was written after entry {after:,}"
         )
-    return Wrong(number, Damage.EDITED, f"entry {number:,} was edited, or an earlier entry was edited or removed")
+    if after is not None:
+        return InvalidAuditEntry(
+            after + 1, TamperingKind.INSERTED, f"{_span(after + 1, last)} not in the original chain: inserted later"
+        )
+    if following is not None:
+        return InvalidAuditEntry(
+            number, TamperingKind.INSERTED, f"{_span(number, following - 1)} not in the original chain: inserted later"
+        )
+    return InvalidAuditEntry(
+        number, TamperingKind.EDITED, f"entry {number:,} was edited, or an earlier entry was edited or removed"
+    )
 
 
 def _checkpoint_mismatch(
     kept: list[Checkpoint], digests: dict[int, bytes], numbers: dict[bytes, int], last: int
-) -> Wrong | None:
+) -> InvalidAuditEntry | None:
     """Find the first checkpoint that does not match the chain, and classify the tampering.
 
     ``kept`` is sorted by entry number. ``digests`` has the current digest of each checkpointed entry, and ``numbers``
@@ -216,11 +226,13 @@ def _checkpoint_mismatch(
             continue
         was, now = f"entry {one.entry:,} of {iso(one.at)}", numbers[one.digest]
         if now:
-            how, many = (Damage.REMOVED, "fewer") if now < one.entry else (Damage.INSERTED, "more")
-            return Wrong(good + 1, how, f"{was} is entry {now:,} now: {abs(one.entry - now):,} {many} before it")
+            how, many = (TamperingKind.REMOVED, "fewer") if now < one.entry else (TamperingKind.INSERTED, "more")
+            return InvalidAuditEntry(
+                good + 1, how, f"{was} is entry {now:,} now: {abs(one.entry - now):,} {many} before it"
+            )
         if last < one.entry:
             text = f"{_span(last + 1, one.entry)} missing from the end, according to the checkpoint of {iso(one.at)}"
-            return Wrong(last + 1, Damage.TRUNCATED, text)
+            return InvalidAuditEntry(last + 1, TamperingKind.TRUNCATED, text)
         text = f"{was} has changed: the chain was rewritten from entry {good + 1:,} or later"
-        return Wrong(good + 1, Damage.REWRITTEN, text)
+        return InvalidAuditEntry(good + 1, TamperingKind.REWRITTEN, text)
     return None

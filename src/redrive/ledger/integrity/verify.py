@@ -62,19 +62,19 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.integrity import audit_chain as chain
 from redrive.ledger.integrity.clock_repair import ClockRepair as ClockRepair
 from redrive.ledger.integrity.clock_repair import repair_clock as repair_clock
-from redrive.ledger.integrity.fold import Fold
+from redrive.ledger.integrity.fold import ConsistencyRules
 from redrive.ledger.records import Record, iso
 from redrive.ledger.statements import sql, steady
 from redrive.ledger.tables.audit import CLOCK_REPAIRED
 from redrive.ledger.tables.history import (
-    Attempt,
+    ClockHistory,
     DeadLetter,
-    Entries,
-    Facts,
-    Finding,
+    DeliveryHistory,
+    DeliveryRecord,
+    DeliveryStateRecord,
     Generation,
-    State,
-    Times,
+    RuleViolation,
+    StoredAttempt,
     Transition,
 )
 from redrive.ledger.tx import Row, Tx
@@ -88,7 +88,7 @@ Progress = Callable[[int, int], None]
 
 
 @dataclass(frozen=True, slots=True)
-class Problem(Record):
+class IntegrityProblem(Record):
     """One violation of a consistency rule."""
 
     delivery: str | None
@@ -98,12 +98,12 @@ class Problem(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Report(Record):
+class IntegrityReport(Record):
     """The result of verifying the ledger."""
 
     checked: int
     """Number of deliveries checked."""
-    problems: tuple[Problem, ...]
+    problems: tuple[IntegrityProblem, ...]
     """The first :data:`MAX_PROBLEMS` problems found."""
     total: int
     """Total number of problems found."""
@@ -115,14 +115,14 @@ class Report(Record):
 
 
 @dataclass(slots=True)
-class _Found:
-    problems: list[Problem] = field(default_factory=list)
+class _ProblemCollector:
+    problems: list[IntegrityProblem] = field(default_factory=list)
     total: int = 0
 
     def add(self, delivery: str | None, rule: str, message: str) -> None:
         self.total += 1
         if len(self.problems) < MAX_PROBLEMS:
-            self.problems.append(Problem(delivery, rule, message))
+            self.problems.append(IntegrityProblem(delivery, rule, message))
 
 
 @dataclass(slots=True)
@@ -130,14 +130,14 @@ class _Chunk:
     """All rows for a range of deliveries, read in one snapshot."""
 
     last: int
-    times: Times
+    times: ClockHistory
     policies: dict[int, Policy]
     identities: dict[int, tuple[bytes, bytes]]
     purged: dict[int, int]
     """Purge time of each purged delivery, by seq."""
-    facts: dict[int, Facts]
-    states: dict[int, State]
-    attempts: dict[int, list[Attempt]]
+    facts: dict[int, DeliveryRecord]
+    states: dict[int, DeliveryStateRecord]
+    attempts: dict[int, list[StoredAttempt]]
     generations: dict[int, list[Generation]]
     dead: dict[int, list[DeadLetter]]
     transitions: dict[int, list[Transition]]
@@ -162,7 +162,7 @@ def verify(
     chunk: int = 2000,
     *,
     quick_check: bool = False,
-) -> Report:
+) -> IntegrityReport:
     """Check all rules listed in the module docstring, without writing or blocking workers.
 
     ``chunk`` is the number of deliveries read per snapshot. ``quick_check`` also runs the database's own integrity
@@ -170,7 +170,7 @@ def verify(
     """
     if chunk < 1:
         raise InvalidInput("chunk must be 1 or more", param="chunk")
-    found = _Found()
+    found = _ProblemCollector()
     (top, top_event), counted = ledger.read_sync(lambda tx: (tx.rows(sql("verify_top"))[0], _duplicate_counts(tx)))
     flagged: dict[str, int] = {}
     if quick_check:
@@ -199,15 +199,15 @@ def verify(
         if progress is not None:
             progress(top + min(after, top_event), top + top_event)
     _audit(ledger, found)
-    return Report(checked, tuple(found.problems), found.total)
+    return IntegrityReport(checked, tuple(found.problems), found.total)
 
 
-def _times(tx: Tx) -> Times:
+def _times(tx: Tx) -> ClockHistory:
     repairs = tx.rows(sql("audit_repairs"), (CLOCK_REPAIRED,))
-    return Times(tx.rows(sql("clock_read"))[0][0], [(was, to) for was, to in repairs])
+    return ClockHistory(tx.rows(sql("clock_read"))[0][0], [(was, to) for was, to in repairs])
 
 
-def _policies(tx: Tx, found: _Found | None = None) -> dict[int, Policy]:
+def _policies(tx: Tx, found: _ProblemCollector | None = None) -> dict[int, Policy]:
     policies = {}
     for version, spec in tx.rows(sql("verify_policies")):
         try:
@@ -239,9 +239,9 @@ def _read(tx: Tx, after: int, chunk: int, top: int) -> _Chunk:
         _policies(tx),
         {row[0]: (row[1], row[2]) for row in identities},
         {row[0]: row[3] for row in identities if len(row) > 3 and row[3] is not None},
-        {row[0]: Facts._make(row) for row in tx.rows(sql("verify_delivery"), span)},
-        {row[0]: State._make(row) for row in tx.rows(sql("verify_state"), span)},
-        _grouped(tx.rows(sql("verify_attempt"), span), Attempt._make),
+        {row[0]: DeliveryRecord._make(row) for row in tx.rows(sql("verify_delivery"), span)},
+        {row[0]: DeliveryStateRecord._make(row) for row in tx.rows(sql("verify_state"), span)},
+        _grouped(tx.rows(sql("verify_attempt"), span), StoredAttempt._make),
         _grouped(tx.rows(sql("verify_generation"), span), Generation._make),
         _grouped(tx.rows(sql("verify_dead_letter"), span), DeadLetter._make),
         _grouped(tx.rows(sql("verify_transition"), span), Transition._make),
@@ -287,7 +287,7 @@ def _payloads(tx: Tx, part: _Chunk) -> None:
                 part.broken[seq] = "the payload does not match its hash"
 
 
-def _check(part: _Chunk, found: _Found) -> int:
+def _check(part: _Chunk, found: _ProblemCollector) -> int:
     """Run the consistency checks on a chunk of deliveries and return the number of deliveries in it."""
     whole = part.identities.keys() & part.facts.keys() & part.states.keys()
     tables: dict[str, Any] = {
@@ -316,7 +316,7 @@ def _check(part: _Chunk, found: _Found) -> int:
             found.add(name, "event", f"event {facts.event_seq} is missing from the ledger")
         if seq in part.broken:
             found.add(name, "payload", part.broken[seq])
-        entries = Entries(
+        entries = DeliveryHistory(
             facts,
             part.states[seq],
             part.attempts.get(seq, []),
@@ -332,8 +332,8 @@ def _check(part: _Chunk, found: _Found) -> int:
     return len(every)
 
 
-def _findings(entries: Entries, part: _Chunk) -> Iterator[Finding]:
-    yield from Fold(entries, part.policies, part.times).findings()
+def _findings(entries: DeliveryHistory, part: _Chunk) -> Iterator[RuleViolation]:
+    yield from ConsistencyRules(entries, part.policies, part.times).findings()
 
 
 def _name(part: _Chunk, seq: int) -> str:
@@ -344,7 +344,7 @@ def _name(part: _Chunk, seq: int) -> str:
     return f"seq {seq}"
 
 
-def _orphans(tx: Tx, after: bytes, chunk: int, found: _Found) -> tuple[bytes | None, int]:
+def _orphans(tx: Tx, after: bytes, chunk: int, found: _ProblemCollector) -> tuple[bytes | None, int]:
     """Check that each ID in the next chunk of the ``identity`` table has a matching delivery or was purged.
 
     Returns the last ID checked and the number of purged deliveries (tombstones).
@@ -365,7 +365,7 @@ def _orphans(tx: Tx, after: bytes, chunk: int, found: _Found) -> tuple[bytes | N
     return (rows[-1][0] if rows else None), tombstones
 
 
-def _events(tx: Tx, after: int, chunk: int, found: _Found) -> int:
+def _events(tx: Tx, after: int, chunk: int, found: _ProblemCollector) -> int:
     """Check the next chunk of events. Return the last event's number, or 0 if there are no more."""
     steady(tx)
     times = _times(tx)
@@ -406,7 +406,9 @@ def _count_flagged(part: _Chunk, flagged: dict[str, int]) -> None:
             flagged[destination] = flagged.get(destination, 0) + count
 
 
-def _receiver_duplicates(before: dict[str, int], flagged: dict[str, int], after: dict[str, int], found: _Found) -> None:
+def _receiver_duplicates(
+    before: dict[str, int], flagged: dict[str, int], after: dict[str, int], found: _ProblemCollector
+) -> None:
     """Check each destination's duplicate counter against the number of attempts flagged as duplicates.
 
     The counter can grow during the scan, so that number must lie between its values ``before`` and ``after``.
@@ -418,7 +420,7 @@ def _receiver_duplicates(before: dict[str, int], flagged: dict[str, int], after:
             found.add(None, "receiver_duplicate", text)
 
 
-def _audit(ledger: Ledger, found: _Found) -> None:
+def _audit(ledger: Ledger, found: _ProblemCollector) -> None:
     for wrong in chain.examine(ledger).wrong:
         found.add(None, "audit", wrong.message)
     times, latest = ledger.read_sync(lambda tx: (_times(tx), tx.rows(sql("verify_latest"))[0][0]))

@@ -5,19 +5,19 @@ from __future__ import annotations
 import asyncio
 
 from redrive.domain.delivery import Lease
-from redrive.domain.ports import Claimed
+from redrive.domain.ports import ClaimResult
 
 
-class Leftovers:
+class AbandonedClaims:
     """Claim queries that a worker stopped awaiting, kept so that the deliveries they leased can be recovered.
 
     Each worker must use this from a single event loop.
     """
 
     def __init__(self) -> None:
-        self._left: dict[int, list[asyncio.Future[Claimed]]] = {}
+        self._left: dict[int, list[asyncio.Future[ClaimResult]]] = {}
 
-    async def wait(self, worker: int, claim: asyncio.Future[Claimed]) -> Claimed:
+    async def wait(self, worker: int, claim: asyncio.Future[ClaimResult]) -> ClaimResult:
         """Await a claim. If the wait is cancelled, keep the claim for :meth:`take`."""
         try:
             return await asyncio.shield(claim)

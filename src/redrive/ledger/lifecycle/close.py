@@ -11,25 +11,25 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple
 
-from redrive.domain.decide import Decision, Entry, decide
+from redrive.domain.decide import Decision, EntryKind, decide
 from redrive.domain.delivery import (
-    Cause,
-    Closed,
-    Closing,
+    AttemptCompletion,
+    CompletionStatus,
+    DeadLetterCause,
+    DeliverySnapshot,
     Disposition,
-    Hold,
+    HoldReason,
     Lane,
     Lease,
     LeaseKey,
-    Standing,
     lease_key,
 )
 from redrive.domain.gates import UNSAID_US, blocked_until, blocks
-from redrive.domain.metrics import Counted
+from redrive.domain.metrics import WorkerCounter
 from redrive.domain.outcome import UNCHARGED, WORKER_LOST, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import Policy
 from redrive.ledger.lifecycle import halt as halting
-from redrive.ledger.lifecycle.dead_letter_feed import Committed, announce
+from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, announce
 from redrive.ledger.lifecycle.dead_letter_log import DEATHS
 from redrive.ledger.limits import adaptive_rate as pace
 from redrive.ledger.limits import gates, pauses
@@ -75,7 +75,7 @@ def state_of(tx: Tx, seq: int) -> StateRow | None:
     return StateRow._make(found[0]) if found else None
 
 
-def _attempt_row(c: Closing, now: int, worker: int | None, next_at: int | None, flags: int) -> Params:
+def _attempt_row(c: AttemptCompletion, now: int, worker: int | None, next_at: int | None, flags: int) -> Params:
     o = c.outcome
     return (
         c.seq,
@@ -99,76 +99,78 @@ def _attempt_row(c: Closing, now: int, worker: int | None, next_at: int | None, 
     )
 
 
-def store_results(tx: Tx, closings: Iterable[Closing]) -> None:
+def store_results(tx: Tx, closings: Iterable[AttemptCompletion]) -> None:
     """Store the return values of successes that this transaction has recorded."""
     if rows := [(c.seq, result.json, result.omitted) for c in closings if (result := c.outcome.result)]:
         tx.many(sql("result_insert"), rows)
 
 
-def close_one(tx: Tx, now: int, worker: int | None, c: Closing, row: StateRow | None = None) -> Closed:
+def close_one(
+    tx: Tx, now: int, worker: int | None, c: AttemptCompletion, row: StateRow | None = None
+) -> CompletionStatus:
     """Record one attempt's outcome, after checking its fencing token against the delivery's current state.
 
     Pass ``row`` if the state is already read and locked.
     """
     row = row or state_of(tx, c.seq)
     if row is None:
-        return Closed.MISSING
+        return CompletionStatus.MISSING
     if current(c, row):
         standing = _standing(row)
         policy = policy_of(tx, row.policy_version)
         decision = decide(standing, c.outcome, policy, now, c.u, c.min_delay_us)
         lost = 0
-        if decision.cause is Cause.AGE_EXHAUSTED and (lost := pauses.lost_of(tx, now, c.seq)):
+        if decision.cause is DeadLetterCause.AGE_EXHAUSTED and (lost := pauses.lost_of(tx, now, c.seq)):
             # The delivery was claimed before its deadline had been extended for a pause.
             standing = standing._replace(deadline_at=row.deadline_at + lost)
             decision = decide(standing, c.outcome, policy, now, c.u, c.min_delay_us)
         opened = _replay_to_withdraw_to(tx, c.seq, row, decision)
         if opened is not None:
-            decision = replace(decision, disposition=Disposition.DEAD, hold=Hold.NONE)
+            decision = replace(decision, disposition=Disposition.DEAD, hold=HoldReason.NONE)
             _apply(tx, now, worker, c, row, decision, policy, buries=False)
             halting.give_back(tx, now, opened, c.seq, row.generation, c.fence)
-            return Closed.APPLIED
+            return CompletionStatus.APPLIED
         _apply(tx, now, worker, c, row, decision, policy)
         if lost and decision.disposition is Disposition.WAITING:
             pauses.give_one(tx, now, c.seq, lost)
-        return Closed.APPLIED
+        return CompletionStatus.APPLIED
     return _late(tx, now, c, row)
 
 
-def _replay_to_withdraw_to(tx: Tx, seq: int, row: StateRow, decision: Decision) -> halting.Opened | None:
+def _replay_to_withdraw_to(tx: Tx, seq: int, row: StateRow, decision: Decision) -> halting.RequeuedGeneration | None:
     """Return a replayed delivery's replay if the delivery must revert to a dead letter unattempted, or else None.
 
     This applies if the replay is halted or ended, or if the delivery has expired. The ledger is queried only when the
     first attempt of a replayed delivery is deferred.
     """
-    first = row.generation > 0 and row.attempt == 1 and decision.entry is Entry.DEFERRAL
+    first = row.generation > 0 and row.attempt == 1 and decision.entry is EntryKind.DEFERRAL
     if not first or decision.disposition is Disposition.CANCELLED:
         return None
     opened = halting.unattempted(tx, seq, row.generation)
     return opened if opened and (opened.stopped or decision.disposition is Disposition.DEAD) else None
 
 
-def current(c: Closing, row: StateRow) -> bool:
+def current(c: AttemptCompletion, row: StateRow) -> bool:
     """Return whether the outcome belongs to the delivery's current lease."""
     return c.fence == row.fence and c.started_at == row.started_at and row.disposition == Disposition.LEASED
 
 
-def close_held(tx: Tx, now: int, c: Closing) -> Closed:
+def close_held(tx: Tx, now: int, c: AttemptCompletion) -> CompletionStatus:
     """Record an attempt's outcome only if the attempt still holds the delivery's lease.
 
-    Otherwise write nothing and return ``Closed.EVIDENCE``.
+    Otherwise write nothing and return ``CompletionStatus.EVIDENCE``.
     """
     row = state_of(tx, c.seq)
     if row is None or not current(c, row):
-        return Closed.EVIDENCE
+        return CompletionStatus.EVIDENCE
     return close_one(tx, now, row.leased_by, c)
 
 
-def closing_in(lease: Lease, outcome: Outcome, u: float, duration_us: int) -> Callable[[Tx, int], Closed]:
+def closing_in(lease: Lease, outcome: Outcome, u: float, duration_us: int) -> Callable[[Tx, int], CompletionStatus]:
     """Return an operation that runs :func:`close_held` as the last step of a handler's own transaction."""
-    closing = Closing.of(lease, outcome, u, duration_us)
+    closing = AttemptCompletion.of(lease, outcome, u, duration_us)
 
-    def operation(tx: Tx, now: int) -> Closed:
+    def operation(tx: Tx, now: int) -> CompletionStatus:
         closed = close_held(tx, now, closing)
         hit("close_in.before_commit")
         return closed
@@ -176,8 +178,8 @@ def closing_in(lease: Lease, outcome: Outcome, u: float, duration_us: int) -> Ca
     return operation
 
 
-def _standing(row: StateRow) -> Standing:
-    return Standing(
+def _standing(row: StateRow) -> DeliverySnapshot:
+    return DeliverySnapshot(
         Disposition(row.disposition),
         row.attempt,
         row.max_attempts,
@@ -188,7 +190,7 @@ def _standing(row: StateRow) -> Standing:
     )
 
 
-def lock_blocked_gates(tx: Tx, closings: Sequence[Closing], states: Mapping[int, StateRow]) -> None:
+def lock_blocked_gates(tx: Tx, closings: Sequence[AttemptCompletion], states: Mapping[int, StateRow]) -> None:
     """Lock all limit scopes that these outcomes will block, up front, to avoid deadlocks."""
     asking = {
         (row.handler, row.destination)
@@ -198,7 +200,7 @@ def lock_blocked_gates(tx: Tx, closings: Sequence[Closing], states: Mapping[int,
     gates.lock_rows(tx, made={gates.answering(tx, *one) for one in asking})
 
 
-def _block(tx: Tx, now: int, c: Closing, row: StateRow, policy: Policy) -> None:
+def _block(tx: Tx, now: int, c: AttemptCompletion, row: StateRow, policy: Policy) -> None:
     """Block the destination, or its whole credential scope, until the Retry-After time."""
     wait = min(c.outcome.retry_after_us or UNSAID_US, policy.retry_after_cap)
     gate = gates.answering(tx, row.handler, row.destination)
@@ -211,14 +213,14 @@ def _apply(
     tx: Tx,
     now: int,
     worker: int | None,
-    c: Closing,
+    c: AttemptCompletion,
     row: StateRow,
     decision: Decision,
     policy: Policy,
     *,
     buries: bool = True,
 ) -> None:
-    charged = decision.entry is Entry.ATTEMPT
+    charged = decision.entry is EntryKind.ATTEMPT
     waiting = decision.disposition is Disposition.WAITING
     # A delivery withdrawn to its replay keeps its delay, so it is not released again any earlier.
     next_at = now + decision.delay_us if waiting or not buries else None
@@ -259,7 +261,7 @@ def _apply(
             0 if charged else row.own_faults + (c.outcome.category is Category.OWN_FAULT),
         ),
     )
-    if decision.hold is Hold.DESTINATION_DISABLED and waiting:
+    if decision.hold is HoldReason.DESTINATION_DISABLED and waiting:
         _release_if_enabled(tx, now, c.seq, row.destination)
     if decision.disposition is Disposition.DEAD and buries:
         assert decision.cause is not None
@@ -283,7 +285,7 @@ def bury(
     now: int,
     seq: int,
     row: StateRow,
-    cause: Cause,
+    cause: DeadLetterCause,
     category: str,
     ambiguous: bool,
     error: str | None = None,
@@ -310,17 +312,17 @@ def bury(
         ),
     )
     if tx.dialect == "sqlite":  # with a single writer, the shared counter causes no lock contention
-        tx.post(sql("work_counter_add"), (json.dumps([[Counted.DEATHS, "", "", "", 1]]), 0, now))
-    if cause is Cause.IMPORTED:
+        tx.post(sql("work_counter_add"), (json.dumps([[WorkerCounter.DEATHS, "", "", "", 1]]), 0, now))
+    if cause is DeadLetterCause.IMPORTED:
         return  # the import reports its totals
     last = category if error is None else f"{category} ({error})"
     tx.after_commit.append(partial(DEATHS.tell, delivery_id, row.handler, cause, last))
-    tx.after_commit.append(partial(announce, Committed(delivery_id, row.generation, now)))
+    tx.after_commit.append(partial(announce, DeadLetterRef(delivery_id, row.generation, now)))
 
 
 def end_waiting(tx: Tx, seq: int, row: StateRow, disposition: Disposition, category: str, *, ambiguous: bool) -> None:
     """Move a delivery that is not leased to a final state, keeping its attempt and deferral counts."""
-    end = (seq, row.fence, int(disposition), row.attempt, row.available_at, None, int(Hold.NONE), row.deferrals)
+    end = (seq, row.fence, int(disposition), row.attempt, row.available_at, None, int(HoldReason.NONE), row.deferrals)
     tx.post(sql("state_close"), (*end, int(ambiguous), category, row.own_faults))
 
 
@@ -344,19 +346,19 @@ def recorded_outcome(tx: Tx, lease: LeaseKey) -> str | None:
     return next((kind for kind, start in tx.rows(sql("attempt_find"), (seq, fence)) if start == started_at), None)
 
 
-def _was_deferred(tx: Tx, c: Closing, row: StateRow) -> bool:
+def _was_deferred(tx: Tx, c: AttemptCompletion, row: StateRow) -> bool:
     """Return whether an outcome repeats a deferral or interruption, which ends a lease without an attempt row."""
     has_ended = 0 < c.fence < row.fence or (c.fence == row.fence > 0 and row.disposition != Disposition.LEASED)
     return c.outcome.kind in UNCHARGED and has_ended and not tx.rows(sql("attempt_find"), (c.seq, c.fence))
 
 
-def _late(tx: Tx, now: int, c: Closing, row: StateRow) -> Closed:
+def _late(tx: Tx, now: int, c: AttemptCompletion, row: StateRow) -> CompletionStatus:
     """Handle an outcome whose lease has already ended or whose fencing token is stale."""
     recorded = recorded_outcome(tx, lease_key(c))
     if recorded is None:
-        return Closed.ALREADY if _was_deferred(tx, c, row) else Closed.UNKNOWN_LEASE
+        return CompletionStatus.ALREADY if _was_deferred(tx, c, row) else CompletionStatus.UNKNOWN_LEASE
     if recorded == c.outcome.kind:
-        return Closed.ALREADY
+        return CompletionStatus.ALREADY
     current = c.fence == row.fence and row.disposition != Disposition.LEASED
     policy = policy_of(tx, row.policy_version)
     decision = decide(_standing(row), c.outcome, policy, now, c.u) if current else None
@@ -364,10 +366,10 @@ def _late(tx: Tx, now: int, c: Closing, row: StateRow) -> Closed:
         end_waiting(tx, c.seq, row, decision.disposition, c.outcome.category, ambiguous=False)
         note(tx, now, c.seq, f"late_{c.outcome.kind}", row.generation, c.fence, c.outcome.category)
         store_results(tx, [c])
-        return Closed.LATE_ACCEPTED
+        return CompletionStatus.LATE_ACCEPTED
     kind = f"evidence_{c.outcome.kind}"
     for known in (kind, f"late_{c.outcome.kind}"):
         if tx.rows(sql("transition_known"), (c.seq, known, c.fence, c.outcome.category)):
-            return Closed.ALREADY
+            return CompletionStatus.ALREADY
     note(tx, now, c.seq, kind, row.generation, c.fence, c.outcome.category)
-    return Closed.EVIDENCE
+    return CompletionStatus.EVIDENCE

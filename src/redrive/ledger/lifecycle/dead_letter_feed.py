@@ -9,7 +9,7 @@ from itertools import product
 from typing import Final, NamedTuple
 
 
-class Committed(NamedTuple):
+class DeadLetterRef(NamedTuple):
     """A reference to a new dead letter. The time distinguishes equal delivery IDs in different ledgers."""
 
     delivery_id: bytes
@@ -17,12 +17,12 @@ class Committed(NamedTuple):
     died_at: int
 
 
-_subscribers: Final[list[tuple[Hashable, Callable[[Committed], None]]]] = []
+_subscribers: Final[list[tuple[Hashable, Callable[[DeadLetterRef], None]]]] = []
 os.register_at_fork(after_in_child=_subscribers.clear)
 
 
 @contextlib.contextmanager
-def subscribed(group: Hashable, notify: Callable[[Committed], None]) -> Iterator[None]:
+def subscribed(group: Hashable, notify: Callable[[DeadLetterRef], None]) -> Iterator[None]:
     """Subscribe for the duration of the block. Only the newest subscriber of each ``group`` is notified.
 
     ``notify`` runs in the committing thread, so it must neither block nor raise.
@@ -34,12 +34,12 @@ def subscribed(group: Hashable, notify: Callable[[Committed], None]) -> Iterator
         _subscribers.remove((group, notify))
 
 
-def announce(letter: Committed) -> None:
+def announce(letter: DeadLetterRef) -> None:
     """Notify the subscribers. Call this after the commit."""
     announce_all([letter])
 
 
-def announce_all(letters: Iterable[Committed]) -> None:
+def announce_all(letters: Iterable[DeadLetterRef]) -> None:
     """Notify the subscribers of several dead letters. Without subscribers, ``letters`` is not consumed."""
     if subscribers := dict(_subscribers.copy()).values():
         for letter, notify in product(letters, subscribers):

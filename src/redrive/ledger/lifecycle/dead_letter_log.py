@@ -14,7 +14,7 @@ MOST: Final = 100
 _log = logging.getLogger("redrive.dead")
 
 
-class Deaths:
+class DeadLetterLogger:
     """A logger that reports up to :data:`MOST` dead letters a minute, then one warning that there are more."""
 
     def __init__(self) -> None:
@@ -41,5 +41,5 @@ class Deaths:
         return self._count > MOST and time.monotonic() - self._since < 60
 
 
-DEATHS: Final = Deaths()
+DEATHS: Final = DeadLetterLogger()
 """The process-wide dead-letter logger."""

@@ -13,10 +13,10 @@ from operator import itemgetter
 from typing import Final, NamedTuple
 
 from redrive.domain.decide import decide
-from redrive.domain.delivery import Cause, Closing, Disposition, Standing
+from redrive.domain.delivery import AttemptCompletion, DeadLetterCause, DeliverySnapshot, Disposition
 from redrive.domain.gates import blocks
 from redrive.domain.outcome import Flag, OutcomeKind
-from redrive.ledger.lifecycle.dead_letter_feed import Committed, announce_all
+from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, announce_all
 from redrive.ledger.lifecycle.dead_letter_log import DEATHS
 from redrive.ledger.tables import policies
 
@@ -25,7 +25,7 @@ _SPECIAL: Final = (Flag.TOLD_TO_WAIT | Flag.RECEIVER_DUPLICATE).value
 _MAX_BIGINT: Final = 2**63 - 1
 
 
-class Verdict(NamedTuple):
+class FailureBatchKey(NamedTuple):
     """The values that all failures of a batch share, in the order of the SQL parameters."""
 
     outcome: str
@@ -40,11 +40,11 @@ class Verdict(NamedTuple):
     policy_version: int
 
 
-Failure = tuple[Closing, int]
+Failure = tuple[AttemptCompletion, int]
 """An outcome and its retry delay in microseconds."""
 
 
-def batches(closings: Sequence[Closing]) -> dict[Verdict, list[Failure]]:
+def batches(closings: Sequence[AttemptCompletion]) -> dict[FailureBatchKey, list[Failure]]:
     """Group the failures that change only their own delivery. Each group is in ``seq`` order, to avoid deadlocks."""
     failures = sorted((c for c in closings if c.outcome.kind in _FAILURES), key=itemgetter(0))
     if not failures or len({c.seq for c in closings}) < len(closings):  # outcomes of one delivery must stay in order
@@ -56,10 +56,12 @@ def batches(closings: Sequence[Closing]) -> dict[Verdict, list[Failure]]:
             continue
         if (policy := policies.known(lease.policy_version)) is None:
             continue  # close_one loads it
-        state = Standing(Disposition.LEASED, lease.attempt, lease.max_attempts, lease.deadline_at, 0, lease.ambiguous)
+        state = DeliverySnapshot(
+            Disposition.LEASED, lease.attempt, lease.max_attempts, lease.deadline_at, 0, lease.ambiguous
+        )
         decision = decide(state, outcome, policy, lease.started_at, closing.u)
         cause, flags = decision.cause, decision.flags._value_
-        if cause is Cause.AGE_EXHAUSTED or flags & _SPECIAL:  # a pause may have extended the deadline
+        if cause is DeadLetterCause.AGE_EXHAUSTED or flags & _SPECIAL:  # a pause may have extended the deadline
             continue
         # Raw values and a plain tuple, because this runs for every failure.
         verdict = (
@@ -74,10 +76,10 @@ def batches(closings: Sequence[Closing]) -> dict[Verdict, list[Failure]]:
             lease.policy_version,
         )
         groups[verdict].append((closing, decision.delay_us))
-    return {Verdict._make(verdict): members for verdict, members in groups.items()}
+    return {FailureBatchKey._make(verdict): members for verdict, members in groups.items()}
 
 
-def report_dead_letters(closings: Sequence[Closing], cause: str, now: int) -> None:
+def report_dead_letters(closings: Sequence[AttemptCompletion], cause: str, now: int) -> None:
     """Log and announce the dead letters of a committed batch."""
     for closing in closings:
         if DEATHS.is_silent:
@@ -86,4 +88,4 @@ def report_dead_letters(closings: Sequence[Closing], cause: str, now: int) -> No
         category, error = closing.outcome.category, closing.outcome.error
         last = category if error is None else f"{category} ({error})"
         DEATHS.tell(closing.delivery_id, closing.lease.handler, cause, last)
-    announce_all(Committed(closing.delivery_id, closing.generation, now) for closing in closings)
+    announce_all(DeadLetterRef(closing.delivery_id, closing.generation, now) for closing in closings)

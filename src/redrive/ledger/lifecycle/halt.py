@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from redrive.domain.delivery import DeadLetterState, Disposition, Hold
-from redrive.domain.release import State
+from redrive.domain.delivery import DeadLetterState, Disposition, HoldReason
+from redrive.domain.release import ReplayState
 from redrive.ledger.statements import sql, steady
 from redrive.ledger.tables import redrives
 from redrive.ledger.tables.redrives import RedriveView
@@ -24,7 +24,7 @@ HELD: Final = "held"
 """Skip reason for a delivery that an operator was holding when the replay was halted. Replaying it needs a new plan."""
 
 
-class Opened(NamedTuple):
+class RequeuedGeneration(NamedTuple):
     """The replay that requeued a delivery which has not been attempted since."""
 
     redrive: str
@@ -37,19 +37,19 @@ class Opened(NamedTuple):
     @property
     def stopped(self) -> bool:
         """Whether the replay is halted or ended, so that none of its deliveries may start."""
-        return self.state != State.RELEASING
+        return self.state != ReplayState.RELEASING
 
 
-def unattempted(tx: Tx, seq: int, generation: int) -> Opened | None:
+def unattempted(tx: Tx, seq: int, generation: int) -> RequeuedGeneration | None:
     """Return the replay that requeued a delivery, or None if there is none or an attempt has been made since.
 
     The caller must have locked the delivery, so that a concurrent halt cannot finish before this transaction ends.
     """
     rows = tx.rows(sql("redrive_unattempted"), (seq, generation)) if generation else []
-    return Opened(*rows[0]) if rows else None
+    return RequeuedGeneration(*rows[0]) if rows else None
 
 
-def give_back(tx: Tx, now: int, opened: Opened, seq: int, generation: int, fence: int) -> None:
+def give_back(tx: Tx, now: int, opened: RequeuedGeneration, seq: int, generation: int, fence: int) -> None:
     """Reopen the previous dead letter of a replayed delivery that expired or was returned unstarted.
 
     The caller must already have marked the delivery dead. The replay updates its counts in its next step.
@@ -61,7 +61,7 @@ def give_back(tx: Tx, now: int, opened: Opened, seq: int, generation: int, fence
     tx.post(sql("transition_insert"), (seq, now, WITHDRAWN, generation, fence, *entry))
 
 
-def withdraw(tx: Tx, now: int, redrive: RedriveView, state: State, actor: str, reason: str) -> set[int]:
+def withdraw(tx: Tx, now: int, redrive: RedriveView, state: ReplayState, actor: str, reason: str) -> set[int]:
     """Turn a stopped replay's unstarted deliveries, including held ones, back into open dead letters.
 
     A resend has no dead letters, so its unstarted deliveries are cancelled. Resuming it creates new ones.
@@ -89,8 +89,8 @@ def withdraw(tx: Tx, now: int, redrive: RedriveView, state: State, actor: str, r
     entry = (None, str(actor), f"{redrive.id} is {state}: {reason}"[:1000])
     history = [(one.seq, now, kind, one.generation, one.fence, *entry) for one in found]
     tx.many(sql("transition_insert"), history)
-    held = [one.letter for one in found if one.hold == Hold.OPERATOR]
-    to_go = [one.letter for one in found if one.hold != Hold.OPERATOR]
+    held = [one.letter for one in found if one.hold == HoldReason.OPERATOR]
+    to_go = [one.letter for one in found if one.hold != HoldReason.OPERATOR]
     _items(tx, now, redrive, to_go, "to_go", None)
     _items(tx, now, redrive, held, "skipped", HELD)
     tx.run(sql("redrive_withdrawn"), (redrive.number, len(to_go), len(held), min(to_go, default=redrives.HIGHEST) - 1))

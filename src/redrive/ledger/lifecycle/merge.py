@@ -11,22 +11,22 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from redrive.domain.delivery import Decided, Disposition, Enqueued, Hold, Matched, NewDelivery
+from redrive.domain.delivery import AcceptResult, Disposition, EnqueueResult, HoldReason, MatchedJob, NewDelivery
 from redrive.domain.identity import to_text
-from redrive.domain.pending import REPLACES, Merge, Mode, Timing
+from redrive.domain.pending import REPLACES, Merge, MergeMode, PendingTiming
 from redrive.errors import Conflict
-from redrive.ledger.base import Accept
+from redrive.ledger.base import EnqueueRequest
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.limits.admission import too_much
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables.policies import policy_of
 from redrive.ledger.tx import Tx
 
-Insert = Callable[[Accept], list[Enqueued]]
+Insert = Callable[[EnqueueRequest], list[EnqueueResult]]
 """A ledger's ordinary atomic enqueue, in the same transaction."""
 
 
-def accept_merging(tx: Tx, order: Accept, insert: Insert) -> list[Enqueued]:
+def accept_merging(tx: Tx, order: EnqueueRequest, insert: Insert) -> list[EnqueueResult]:
     """Store a request atomically, merging its jobs into pending jobs where they ask for it.
 
     Raises :class:`~redrive.errors.Conflict` or :class:`~redrive.errors.TooMuchWaiting` after undoing its own changes,
@@ -43,7 +43,7 @@ def accept_merging(tx: Tx, order: Accept, insert: Insert) -> list[Enqueued]:
     return [results[index] for index in sorted(results)]
 
 
-class _Job(NamedTuple):
+class _PendingJob(NamedTuple):
     seq: int
     delivery_id: bytes
     payload_hash: bytes
@@ -61,7 +61,7 @@ class _Job(NamedTuple):
     attempted: bool
 
 
-def _content(job: _Job | NewDelivery) -> tuple[object, ...]:
+def _content(job: _PendingJob | NewDelivery) -> tuple[object, ...]:
     """Return the fields that only a replacement can change."""
     return bytes(job.payload_hash), job.envelope_version, job.scope, job.destination, job.priority
 
@@ -69,21 +69,21 @@ def _content(job: _Job | NewDelivery) -> tuple[object, ...]:
 @dataclass(frozen=True, slots=True)
 class _Merger:
     tx: Tx
-    order: Accept
+    order: EnqueueRequest
     insert: Insert
 
-    def accept(self, item: NewDelivery, merge: Merge) -> Enqueued:
+    def accept(self, item: NewDelivery, merge: Merge) -> EnqueueResult:
         newest, earlier, first_at = self.tx.rows(sql("pending_key_lock"), (merge.key_id,))[0]
         unfinished = [job for seq in (newest, *json.loads(earlier)) if seq and (job := self._read(seq))]
         now = ledger_now(self.tx, 0)  # read after waiting for the key
         if pending := self._lock_pending(unfinished, item, now):
             timing = self._timing(pending, item)
             due_at = now + item.delay_us if item.available_at is None else item.available_at
-            if merge.mode is Mode.DEBOUNCE:
+            if merge.mode is MergeMode.DEBOUNCE:
                 timing = timing.debounced(min(due_at, first_at + merge.max_wait))
-            elif merge.mode is Mode.RESCHEDULE:
+            elif merge.mode is MergeMode.RESCHEDULE:
                 timing = timing.rescheduled(due_at, now)
-            if merge.mode is Mode.KEEP or _content(pending) == _content(item):
+            if merge.mode is MergeMode.KEEP or _content(pending) == _content(item):
                 self._move(pending, timing, merge.mode, now)
                 return self.store(item._replace(delivery_id=bytes(pending.delivery_id)))[0]  # records the duplicate
             result = self._replace(pending, item, timing, now)
@@ -93,10 +93,10 @@ class _Merger:
         self.tx.run(sql("pending_key_set"), (merge.key_id, result.seq, earlier, first_at))
         return result
 
-    def store(self, *items: NewDelivery) -> list[Enqueued]:
-        results = self.insert(Accept(self.order.path, self.order.producer, items))
+    def store(self, *items: NewDelivery) -> list[EnqueueResult]:
+        results = self.insert(EnqueueRequest(self.order.path, self.order.producer, items))
         for item, result in zip(items, results, strict=True):
-            if result.decided is Decided.CONFLICT:
+            if result.decided is AcceptResult.CONFLICT:
                 fix = 'pass if_pending="replace"' if item.merge else "use a new key"
                 raise Conflict(
                     f"handler {item.handler!r} already has a job with key {item.key_text!r} and a different payload",
@@ -107,10 +107,10 @@ class _Merger:
                 raise too_much(result.refusal, "enqueued")
         return results
 
-    def _read(self, seq: int) -> _Job | None:
-        return next(map(_Job._make, self.tx.rows(sql("pending_job"), (seq,))), None)
+    def _read(self, seq: int) -> _PendingJob | None:
+        return next(map(_PendingJob._make, self.tx.rows(sql("pending_job"), (seq,))), None)
 
-    def _lock_pending(self, jobs: Iterable[_Job], item: NewDelivery, now: int) -> _Job | None:
+    def _lock_pending(self, jobs: Iterable[_PendingJob], item: NewDelivery, now: int) -> _PendingJob | None:
         """Lock the first job that can absorb new work, and return its current state."""
         for job in jobs:
             usable = job.disposition == Disposition.WAITING and not self._timing(job, item).expiring(now)
@@ -118,25 +118,25 @@ class _Merger:
                 return self._read(job.seq)
         return None
 
-    def _timing(self, job: _Job, item: NewDelivery) -> Timing:
+    def _timing(self, job: _PendingJob, item: NewDelivery) -> PendingTiming:
         policy = item.policy if item.policy.version == job.policy_version else policy_of(self.tx, job.policy_version)
-        return Timing(job.due_at, job.deadline_at, policy.max_age, job.attempted)
+        return PendingTiming(job.due_at, job.deadline_at, policy.max_age, job.attempted)
 
-    def _move(self, job: _Job, timing: Timing, mode: Mode, now: int) -> None:
+    def _move(self, job: _PendingJob, timing: PendingTiming, mode: MergeMode, now: int) -> None:
         if timing.due_at != job.due_at:
             reschedule(self.tx, now, {job.seq: timing.due_at}, actor=self.order.producer, reason=mode.value)
         if extension := timing.deadline_at - job.deadline_at:
             self.tx.run(sql("pending_job_note"), (job.seq, now, "age_extended", mode.value, None, extension))
             self.tx.run(sql("pending_job_extend"), (job.seq, timing.deadline_at))
 
-    def _replace(self, job: _Job, item: NewDelivery, timing: Timing, now: int) -> Enqueued:
+    def _replace(self, job: _PendingJob, item: NewDelivery, timing: PendingTiming, now: int) -> EnqueueResult:
         """Cancel a job, whose payload is immutable, and pass its remaining budget and its hold to a new one."""
         tx, old_id = self.tx, bytes(job.delivery_id)
         tx.run(sql("cancel_waiting"), (job.seq,))  # first, to make room under a queue depth limit
         reason = f"replaced by {to_text('dlv', item.delivery_id)}"
         tx.run(sql("transition_insert"), (job.seq, now, "cancelled", 0, job.fence, None, self.order.producer, reason))
         budget = min(job.attempts_left, item.policy.max_attempts), timing.deadline_at
-        (result,) = self.store(item._replace(available_at=timing.due_at, hold=Hold(job.hold), budget=budget))
+        (result,) = self.store(item._replace(available_at=timing.due_at, hold=HoldReason(job.hold), budget=budget))
         entry = (REPLACES, "attempted" if job.attempted else None, to_text("dlv", old_id), timing.deadline_at)
         tx.run(sql("pending_job_note"), (result.seq, ledger_now(tx, now), *entry))
-        return Matched.of(result, replaced=old_id)
+        return MatchedJob.of(result, replaced=old_id)

@@ -5,10 +5,10 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Sequence
 
-from redrive.domain.delivery import Cause, Closing, Disposition, Hold
+from redrive.domain.delivery import AttemptCompletion, DeadLetterCause, Disposition, HoldReason
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import WORKER_LOST, Category
-from redrive.domain.ports import Reaped, at_once
+from redrive.domain.ports import ReapResult, at_once
 from redrive.errors import RedriveError
 from redrive.ledger.lifecycle import halt as halting
 from redrive.ledger.lifecycle.close import StateRow, bury, close_one, end_waiting, note, state_of
@@ -26,7 +26,7 @@ def reap(
     u: Sequence[float],
     known: frozenset[tuple[str, int]],
     lost_by: Callable[[int], int] = at_once,
-) -> Reaped:
+) -> ReapResult:
     """Fail the attempts of lost workers under the normal retry policy, and expire overdue waiting deliveries.
 
     ``lost_by`` gives the cutoff for treating an expired lease as lost; see :meth:`WorkLedger.reap`. ``known`` has the
@@ -58,7 +58,7 @@ def reap(
         by = tx.rows(sql("worker_there"), (by,))[0][0] or 0
     ended = _each(tx, sql("reap_leases"), by, limit, lost)
     ages = _each(tx, sql("reap_ages"), now, limit, aged)
-    return Reaped(ended, ages - spared, more=limit in (ended, ages), lost=tuple(whose))
+    return ReapResult(ended, ages - spared, more=limit in (ended, ages), lost=tuple(whose))
 
 
 def reap_lease(tx: Tx, now: int, seq: int, expired_by: int) -> None:
@@ -71,7 +71,9 @@ def reap_lease(tx: Tx, now: int, seq: int, expired_by: int) -> None:
 def _record_loss(tx: Tx, now: int, lease: Row, u: float) -> StateRow | None:
     """Close a lost worker's attempt and return the delivery's new state."""
     seq, fence, generation, attempt, started_at, deferrals, worker = lease
-    closing = Closing(seq, fence, generation, attempt, started_at, deferrals, WORKER_LOST, u, max(0, now - started_at))
+    closing = AttemptCompletion(
+        seq, fence, generation, attempt, started_at, deferrals, WORKER_LOST, u, max(0, now - started_at)
+    )
     close_one(tx, now, worker, closing)
     if (row := state_of(tx, seq)) is not None:
         _mark_for_isolation(tx, seq, generation, row)
@@ -133,10 +135,10 @@ def _expire(
             category = Category.UNKNOWN_HANDLER
         elif (row.handler, envelope_version) not in known:
             category = Category.UNDECODABLE
-        elif row.hold == Hold.DESTINATION_DISABLED:
+        elif row.hold == HoldReason.DESTINATION_DISABLED:
             category = Category.DESTINATION_DISABLED
     category = category or Category.AGE
     note(tx, now, seq, "expired", row.generation, row.fence, category)
     ambiguous = bool(row.ambiguous)
     end_waiting(tx, seq, row, Disposition.DEAD, category, ambiguous=ambiguous)
-    bury(tx, now, seq, row, Cause.AGE_EXHAUSTED, category, ambiguous)
+    bury(tx, now, seq, row, DeadLetterCause.AGE_EXHAUSTED, category, ambiguous)

@@ -7,14 +7,14 @@ from operator import attrgetter
 from typing import Final
 
 from redrive.domain.delivery import Lease
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 
 Route = tuple[str, int]
 """A handler and an envelope version."""
 _ROUTE: Final = attrgetter("handler", "envelope_version")
 
 
-class Rota:
+class RoundRobin:
     """The round-robin order in which one worker checks its routes (handler and payload version pairs) for work.
 
     Each claim starts after the first route that served the previous claim. One handler's backlog therefore cannot
@@ -27,13 +27,13 @@ class Rota:
     def __init__(self) -> None:
         self._served: dict[tuple[bool, bool], Route] = {}
 
-    def order(self, routes: Sequence[Route], wants: Wants) -> Sequence[Route]:
+    def order(self, routes: Sequence[Route], wants: LaneDemand) -> Sequence[Route]:
         """Rotate the (handler, payload version) pairs so that the next claim starts after the one served last."""
         last = self._served.get(_kind(wants))
         first = routes.index(last) + 1 if last in routes else 0
         return (*routes[first:], *routes[:first])
 
-    def served(self, order: Sequence[Route], wants: Wants, leases: Sequence[Lease]) -> None:
+    def served(self, order: Sequence[Route], wants: LaneDemand, leases: Sequence[Lease]) -> None:
         """Remember the first handler version in ``order`` that had work, so that the next claim starts after it."""
         found = set(map(_ROUTE, leases))
         for route in order:
@@ -42,5 +42,5 @@ class Rota:
                 return
 
 
-def _kind(wants: Wants) -> tuple[bool, bool]:
+def _kind(wants: LaneDemand) -> tuple[bool, bool]:
     return wants.fresh > 0, wants.retry > 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from redrive.domain.breaker import BreakerRules, BreakerState, Seen, Window, judge_breaker
+from redrive.domain.breaker import BreakerRules, BreakerState, BreakerWindow, LatestAttempts, judge_breaker
 from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.domain.units import MINUTE
 from redrive.domain.worker_report import DestinationTally, WorkerReport
@@ -76,26 +76,26 @@ def _gate(destination: str) -> Gate:
     return Gate(GateKind.DESTINATION, destination)
 
 
-def _add(tx: Tx, now: int, one: DestinationTally, begun: int) -> Window:
+def _add(tx: Tx, now: int, one: DestinationTally, begun: int) -> BreakerWindow:
     params = (one.destination, now, begun, one.succeeded, one.failed)
     since, succeeded, failed = tx.rows(sql("breaker_window_add"), params)[0]
-    return Window(succeeded, failed, since)
+    return BreakerWindow(succeeded, failed, since)
 
 
-def _opens(tx: Tx, now: int, destination: str, window: Window, rules: BreakerRules) -> bool:
+def _opens(tx: Tx, now: int, destination: str, window: BreakerWindow, rules: BreakerRules) -> bool:
     """Return whether the recent attempt results in ``window`` would open a destination's closed circuit breaker.
 
     Attempts that were in flight when a destination was disabled never open it: the destination's deliveries are already
     held, and it is probed later.
     """
-    if judge_breaker(rules, now, BreakerState(), window, Seen()) is None:
+    if judge_breaker(rules, now, BreakerState(), window, LatestAttempts()) is None:
         return False
     found = registry.find(tx, destination)
     return found is None or bool(found.enabled)
 
 
 def _update_breaker(
-    tx: Tx, now: int, one: DestinationTally, window: Window, rules: BreakerRules, *, opens: bool
+    tx: Tx, now: int, one: DestinationTally, window: BreakerWindow, rules: BreakerRules, *, opens: bool
 ) -> Breaker:
     """Apply a worker's results to a destination's circuit breaker and return the new state."""
     rows = tx.rows(sql("breaker_find"), (one.destination,))
@@ -103,7 +103,7 @@ def _update_breaker(
     if rows:
         breaker, since, _, times = rows[0]
         standing = BreakerState(Breaker(breaker), since or 0, times)
-    seen = Seen(one.succeeded_started_at, one.failed_started_at)
+    seen = LatestAttempts(one.succeeded_started_at, one.failed_started_at)
     move = judge_breaker(rules, now, standing, window, seen)
     if move is None or (standing.breaker is Breaker.CLOSED and not opens):
         return standing.breaker

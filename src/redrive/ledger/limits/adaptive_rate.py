@@ -22,7 +22,7 @@ QUIET_US: Final = 60_000_000
 """Idle time after which a destination's adaptive rate limit is removed."""
 
 
-class Change(NamedTuple):
+class RateChange(NamedTuple):
     """A new adaptive rate for a limit scope. A ``rate`` of None removes the limit."""
 
     rate: Rate | None
@@ -35,7 +35,7 @@ def is_learnt(tx: Tx, gate: Gate) -> bool:
     return row is not None and row.origin == gates.ANSWERS
 
 
-def changes(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> dict[Gate, Change]:
+def changes(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> dict[Gate, RateChange]:
     """Compute the adaptive rate changes that follow from a worker's report."""
     held = {
         Gate(GateKind(kind), name): (Rate(tokens, per_us), at)
@@ -47,18 +47,18 @@ def changes(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> dict[Gate,
             counts = seen.setdefault(gates.answering(tx, WEBHOOK, one.destination), [0, 0])
             counts[0] += one.succeeded
             counts[1] += one.throttled
-    found: dict[Gate, Change] = {}
+    found: dict[Gate, RateChange] = {}
     for gate, (succeeded, throttled) in seen.items():
         if gate in held:
             rate, at = held[gate]
             if now >= at + STEP_US and (succeeded or throttled):
-                found[gate] = Change(paced(rate, succeeded, throttled), is_new=False)
+                found[gate] = RateChange(paced(rate, succeeded, throttled), is_new=False)
         elif throttled and ((view := gates.find(tx, now, gate)) is None or view.origin is None):
-            found[gate] = Change(paced(None, succeeded, throttled), is_new=True)
-    return found | {gate: Change(None, is_new=False) for gate, (_, at) in held.items() if now >= at + QUIET_US}
+            found[gate] = RateChange(paced(None, succeeded, throttled), is_new=True)
+    return found | {gate: RateChange(None, is_new=False) for gate, (_, at) in held.items() if now >= at + QUIET_US}
 
 
-def apply(tx: Tx, now: int, changed: Mapping[Gate, Change]) -> None:
+def apply(tx: Tx, now: int, changed: Mapping[Gate, RateChange]) -> None:
     """Store new adaptive rate limits. If there are several, the caller must have locked their limit scopes' rows."""
     for gate, (rate, is_new) in changed.items():
         origin = None if rate is None else gates.ANSWERS

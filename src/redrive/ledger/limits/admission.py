@@ -14,7 +14,7 @@ import json
 import math
 from typing import Final
 
-from redrive.domain.delivery import Refusal
+from redrive.domain.delivery import DepthLimitRejection
 from redrive.domain.gates import FOREVER, Gate, GateKind
 from redrive.errors import TooMuchWaiting
 from redrive.ledger.records import iso
@@ -22,9 +22,12 @@ from redrive.ledger.records import iso
 OVER_CEILING: Final = "over_ceiling"
 """History entry kind and counter name for deliveries accepted above a queue depth limit."""
 CALLERS_PATH: Final = "connection"
-"""``Order.path`` for enqueues in the application's transaction. It may roll back, so rejections are counted outside."""
+"""``WriteRequest.path`` for enqueues in the application's transaction.
+
+It may roll back, so rejections are counted outside.
+"""
 ENGINES_PATH: Final = "engine"
-"""``Order.path`` for internally generated work, which is exempt from queue depth limits.
+"""``WriteRequest.path`` for internally generated work, which is exempt from queue depth limits.
 
 An internal event may be reporting the backlog itself, and one tenant's full queue must not block a global sweep.
 """
@@ -59,19 +62,19 @@ def refused(
     closed: int,
     done: int | None,
     span_us: int,
-) -> Refusal:
+) -> DepthLimitRejection:
     """Describe a rejected enqueue and estimate when to retry it.
 
     ``closed`` is the time until which the scope is paused or blocked, or 0. ``done`` is the number of deliveries
     processed in the last ``span_us``.
     """
     if needed > ceiling:
-        return Refusal(gate, ceiling, waiting, needed, None, called)
+        return DepthLimitRejection(gate, ceiling, waiting, needed, None, called)
     room = room_us(waiting + needed - ceiling, None if closed == FOREVER else done, span_us)
     if now < closed < FOREVER:
         room = min(MOST_ROOM_US, max(room, closed - now))
-        return Refusal(gate, ceiling, waiting, needed, room, called, closed)
-    return Refusal(gate, ceiling, waiting, needed, room, called, None, bool(done) and closed != FOREVER)
+        return DepthLimitRejection(gate, ceiling, waiting, needed, room, called, closed)
+    return DepthLimitRejection(gate, ceiling, waiting, needed, room, called, None, bool(done) and closed != FOREVER)
 
 
 def flag_reason(gate: Gate, called: str, ceiling: int, waiting: int) -> str:
@@ -85,17 +88,17 @@ def flagged_by(reason: str) -> str:
     return reason.rpartition(": ")[0]
 
 
-def refusal_of(info: str | None) -> Refusal | None:
+def refusal_of(info: str | None) -> DepthLimitRejection | None:
     """Parse the JSON that PostgreSQL returns for a rejected enqueue."""
     if info is None:
         return None
     said = json.loads(info)
     gate = Gate(GateKind(said["kind"]), said["name"])
     numbers = (said["ceiling"], said["waiting"], said["needed"], said["room_us"])
-    return Refusal(gate, *numbers, said["called"], said["opens_at"], said["measured"])
+    return DepthLimitRejection(gate, *numbers, said["called"], said["opens_at"], said["measured"])
 
 
-def too_much(refusal: Refusal, done: str) -> TooMuchWaiting:
+def too_much(refusal: DepthLimitRejection, done: str) -> TooMuchWaiting:
     """Build the error for a full queue. ``done`` is the verb for the hint: ``enqueued`` or ``published``."""
     gate, ceiling, waiting, needed, room = refusal[:5]
     shown = f"more than {ceiling:,}" if waiting > ceiling else f"{waiting:,}"

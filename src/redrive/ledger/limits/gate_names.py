@@ -23,7 +23,7 @@ _MAX_ROUTES: Final = 10_000
 """Maximum number of routes with waiting deliveries to scan."""
 
 
-class Names:
+class ScopeFormatter:
     """A formatter of limit scopes and destinations for messages and commands. Lookups are cached."""
 
     def __init__(self, tx: Tx) -> None:
@@ -77,7 +77,7 @@ def labels(tx: Tx, tenants: Collection[str] | None = None) -> dict[str, str]:
 
 def called(tx: Tx, gate: Gate) -> str:
     """Return the display name of one limit scope, such as ``destination acme``."""
-    return Names(tx).gate(gate)
+    return ScopeFormatter(tx).gate(gate)
 
 
 def unknown(tx: Tx, *, destination: str | None, handler: str | None, tenant: str | None) -> NotFound | None:

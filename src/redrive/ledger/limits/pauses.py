@@ -39,7 +39,7 @@ _HISTORY: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
-class Board:
+class ActivePauses:
     """A snapshot of the active pauses, for checking many deliveries without further queries."""
 
     pauses: tuple[PauseView, ...] = ()
@@ -54,7 +54,7 @@ class Board:
         return [pause for pause in self.pauses if _covers(pause, handler, destination, tenant, credential)]
 
 
-class Aging(NamedTuple):
+class DeadlineRow(NamedTuple):
     """A row of the ``age_rows`` statement: the data needed to extend an unfinished delivery's deadline."""
 
     seq: int
@@ -73,7 +73,7 @@ class Aging(NamedTuple):
     """Time of the last deadline extension for a pause, or 0 if there was none."""
 
 
-class GivenBack(NamedTuple):
+class DeadlineExtension(NamedTuple):
     """The result of extending one batch of deadlines after a pause."""
 
     done: bool
@@ -215,13 +215,13 @@ def in_force(tx: Tx, now: int) -> tuple[PauseView, ...]:
     return tuple(pause for pause in _open(tx) if pause.in_force(now))
 
 
-def board(tx: Tx, now: int) -> Board:
+def board(tx: Tx, now: int) -> ActivePauses:
     """Load the active pauses and the credential scopes needed to match deliveries against them."""
     found = in_force(tx, now)
     shared: dict[str, str] = {}
     if any(pause.kind == "credential" for pause in found):
         shared = {row[0]: row[1] for row in tx.rows(sql("pause_credentials"), (gates.LISTED,))}
-    return Board(found, shared)
+    return ActivePauses(found, shared)
 
 
 def over(tx: Tx, handler: str, destination: str, tenant: str) -> list[PauseView]:
@@ -247,7 +247,7 @@ def _open(tx: Tx) -> list[PauseView]:
     return [view(row) for row in tx.rows(sql("pause_list"), (_OPEN,))]
 
 
-def lost(row: Aging, pauses: Iterable[PauseView], now: int) -> int:
+def lost(row: DeadlineRow, pauses: Iterable[PauseView], now: int) -> int:
     """Return the microseconds that a delivery has spent paused and that are not yet added to its deadline.
 
     For a running delivery, only the time before the attempt started counts.
@@ -283,7 +283,7 @@ def spare(tx: Tx, now: int, seq: int, pauses: Sequence[PauseView]) -> bool:
     return True
 
 
-def give(tx: Tx, now: int, amounts: Mapping[Aging, int]) -> None:
+def give(tx: Tx, now: int, amounts: Mapping[DeadlineRow, int]) -> None:
     """Extend each waiting delivery's deadline by the given microseconds and record that in its history."""
     if amounts:
         table = json.dumps([[row.seq, amount, row.generation, row.fence] for row, amount in amounts.items()])
@@ -315,13 +315,13 @@ def tick(tx: Tx, now: int) -> bool:
     return _give_back(tx, now, rows[0]).moved
 
 
-def give_back(tx: Tx, now: int, number: int) -> GivenBack:
+def give_back(tx: Tx, now: int, number: int) -> DeadlineExtension:
     """Extend the next batch of deadlines for an ended pause."""
     rows = tx.rows(sql("pause_lock"), (number,))
-    return _give_back(tx, now, rows[0]) if rows else GivenBack(done=True, moved=False)
+    return _give_back(tx, now, rows[0]) if rows else DeadlineExtension(done=True, moved=False)
 
 
-def _give_back(tx: Tx, now: int, ended: Row) -> GivenBack:
+def _give_back(tx: Tx, now: int, ended: Row) -> DeadlineExtension:
     """Extend the deadlines of the next batch of deliveries affected by a pause, in seq order.
 
     If a delivery is locked, or is running and owed an extension, the next call starts from that delivery.
@@ -338,7 +338,7 @@ def _give_back(tx: Tx, now: int, ended: Row) -> GivenBack:
     seqs: list[int] = json.loads(live)
     chunk = seqs[:CHUNK]
     rows = _rows(tx, chunk)
-    amounts: dict[Aging, int] = {}
+    amounts: dict[DeadlineRow, int] = {}
     stuck: int | None = None
     for seq in chunk:
         row = rows.get(seq)
@@ -353,9 +353,9 @@ def _give_back(tx: Tx, now: int, ended: Row) -> GivenBack:
     reached = reached if stuck is None else max(after, stuck - 1)
     if done or reached > after:
         tx.run(sql("pause_swept"), (pause.number, reached, now if done else None))
-    return GivenBack(done, moved=done or bool(amounts) or reached > after)
+    return DeadlineExtension(done, moved=done or bool(amounts) or reached > after)
 
 
-def _rows(tx: Tx, seqs: Sequence[int]) -> dict[int, Aging]:
-    rows = [Aging._make(row) for row in tx.rows(sql("age_rows"), (json.dumps(list(seqs)),))] if seqs else []
+def _rows(tx: Tx, seqs: Sequence[int]) -> dict[int, DeadlineRow]:
+    rows = [DeadlineRow._make(row) for row in tx.rows(sql("age_rows"), (json.dumps(list(seqs)),))] if seqs else []
     return {row.seq: row for row in rows}

@@ -22,7 +22,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.statements import ledger_now, sql, steady
 from redrive.ledger.tables import schedules
 from redrive.ledger.tables.audit import append_audit
-from redrive.ledger.tables.retention import ENDED, Purged, RetentionRules
+from redrive.ledger.tables.retention import ENDED, PurgeCounts, RetentionRules
 from redrive.ledger.tx import Row, Tx, int_array
 
 CHUNK: Final = 500
@@ -61,7 +61,7 @@ def purge(
     dry_run: bool = False,
     between: Callable[[float], bool] | None = None,
     reason: str | None = None,
-) -> Purged:
+) -> PurgeCounts:
     """Delete up to ``limit`` expired deliveries and up to ``limit`` expired tombstones.
 
     Blocks, and is safe on a live ledger. Concurrent runs share the work. Each transaction deletes up to ``chunk``
@@ -74,7 +74,7 @@ def purge(
     chunk = CHUNK if chunk is None else chunk
     if chunk < 1 or (limit is not None and limit < 1):
         raise InvalidInput("chunk and limit must be 1 or more", param="chunk" if chunk < 1 else "limit")
-    run = _Run(ledger, rules, chunk, _END if limit is None else limit, dry_run)
+    run = _PurgeRun(ledger, rules, chunk, _END if limit is None else limit, dry_run)
     began = first = time.monotonic()
     try:
         for _ in run.steps():
@@ -90,7 +90,7 @@ def purge(
     return run.purged()
 
 
-def _record(run: _Run, actor: str, reason: str | None, took_s: float) -> None:
+def _record(run: _PurgeRun, actor: str, reason: str | None, took_s: float) -> None:
     """Write an audit entry for a purge run, unless it deleted nothing.
 
     The entry has the counts, retention rules, duration and number of deliveries kept for open dead letters.
@@ -107,7 +107,7 @@ def _record(run: _Run, actor: str, reason: str | None, took_s: float) -> None:
     )
 
 
-class _Run:
+class _PurgeRun:
     """One purge run. Each step is a transaction that leaves the ledger consistent, so another run can continue."""
 
     def __init__(self, ledger: Ledger, rules: RetentionRules, chunk: int, limit: int, dry_run: bool) -> None:
@@ -131,8 +131,8 @@ class _Run:
     def _cut(self, kept: int | None) -> int:
         return _NEVER if kept is None else self.now - kept
 
-    def purged(self) -> Purged:
-        return Purged(
+    def purged(self) -> PurgeCounts:
+        return PurgeCounts(
             **{d.label: count for d, count in self.counts.items()},
             events=self.events,
             identities_forgotten=self.identities_forgotten,
@@ -313,7 +313,7 @@ class _Run:
 class _Span:
     """A scanned range of deliveries, split into those to delete and those to keep."""
 
-    def __init__(self, run: _Run, after: int, rows: Iterable[Row]) -> None:
+    def __init__(self, run: _PurgeRun, after: int, rows: Iterable[Row]) -> None:
         self._run = run
         self._after = after
         self.stay = False

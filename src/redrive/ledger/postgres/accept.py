@@ -10,10 +10,10 @@ from operator import attrgetter
 from typing import Any, Final, TypeVar, cast
 
 from redrive.domain import identity
-from redrive.domain.delivery import Decided, Enqueued, Matched, NewDelivery, NewEvent, Published
+from redrive.domain.delivery import AcceptResult, EnqueueResult, EventToInsert, MatchedJob, NewDelivery, PublishResult
 from redrive.domain.pending import Merge
 from redrive.domain.policy import Policy
-from redrive.ledger.base import Accept, MergingAccept, Order, Publish
+from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest, PublishRequest, WriteRequest
 from redrive.ledger.lifecycle.merge import accept_merging
 from redrive.ledger.limits.admission import ENGINES_PATH, refusal_of
 from redrive.ledger.postgres.statements import array
@@ -35,7 +35,7 @@ _KIND: Final = attrgetter(
     *("delay_us", "available_at", "parent", "merge", "budget"),
 )
 """The attributes that many deliveries of a batch share, in the order of the parameters of :func:`_kind`."""
-_CREATED: Final = Decided.CREATED
+_CREATED: Final = AcceptResult.CREATED
 _flow = lru_cache(maxsize=16384)(identity.flow_of)
 _share = lru_cache(maxsize=16384)(identity.share_of)
 
@@ -45,38 +45,38 @@ def _policy_row(policy: Policy) -> tuple[int, str]:
     return policy.version, policy.spec()
 
 
-def size(order: Order[Any]) -> int:
+def size(order: WriteRequest[Any]) -> int:
     """Return the number of deliveries or events in a request."""
-    return len(order.items) if isinstance(order, Accept) else len(order.events)  # type: ignore[attr-defined]
+    return len(order.items) if isinstance(order, EnqueueRequest) else len(order.events)  # type: ignore[attr-defined]
 
 
-def keys_of(order: Order[Any]) -> Iterator[bytes]:
+def keys_of(order: WriteRequest[Any]) -> Iterator[bytes]:
     """Return a request's delivery or event IDs. Requests that share an ID must not share a statement."""
-    if isinstance(order, Accept):
+    if isinstance(order, EnqueueRequest):
         return map(attrgetter("delivery_id"), order.items)
-    assert isinstance(order, Publish)
+    assert isinstance(order, PublishRequest)
     return (event.event_id for event in order.events)
 
 
-def policies_of(order: Order[Any]) -> dict[int, str]:
+def policies_of(order: WriteRequest[Any]) -> dict[int, str]:
     """Return the retry policies of a request's deliveries, keyed by version."""
-    if not isinstance(order, Accept):
+    if not isinstance(order, EnqueueRequest):
         return {}
     policies = list(map(_POLICY, order.items))
     return dict(map(_policy_row, dict(zip(map(id, policies), policies, strict=True)).values()))  # hashing is slow
 
 
-def refused(results: Sequence[Enqueued | Published]) -> bool:
+def refused(results: Sequence[EnqueueResult | PublishResult]) -> bool:
     """Return whether a queue depth limit rejected the call."""
     return any(result.refusal is not None for result in results)
 
 
-def take_in(tx: Tx, environment: str, order: Order[R], mode: int = 0) -> R:
+def take_in(tx: Tx, environment: str, order: WriteRequest[R], mode: int = 0) -> R:
     """Write one request in an open transaction, using one statement unless it merges jobs.
 
     Store its policies first. Otherwise this inserts them, which blocks other producers until the transaction ends.
     """
-    if isinstance(order, MergingAccept):
+    if isinstance(order, MergingEnqueueRequest):
         return cast("R", accept_merging(tx, order, lambda part: take_in(tx, environment, part, mode)))
     return take_all(tx, environment, [order], mode, policies_of(order))[0]
 
@@ -89,14 +89,18 @@ def again(since: float) -> int:
     return AGAIN | int(since * 1000) << 4
 
 
-def take_all(tx: Tx, environment: str, orders: Sequence[Order[R]], mode: int, policies: dict[int, str]) -> list[R]:
+def take_all(
+    tx: Tx, environment: str, orders: Sequence[WriteRequest[R]], mode: int, policies: dict[int, str]
+) -> list[R]:
     """Write requests of one kind in one statement. Each request is atomic and independent of the others."""
-    if isinstance(orders[0], Accept):
+    if isinstance(orders[0], EnqueueRequest):
         return _accept(tx, environment, orders, mode, policies)  # type: ignore[arg-type, return-value]
     return _publish(tx, environment, orders, mode)  # type: ignore[arg-type, return-value]
 
 
-def accept_each(tx: Tx, environment: str, items: Sequence[NewDelivery], path: str, producer: str) -> list[Enqueued]:
+def accept_each(
+    tx: Tx, environment: str, items: Sequence[NewDelivery], path: str, producer: str
+) -> list[EnqueueResult]:
     """Insert deliveries independently, so that a conflict affects only its own item."""
     policies = dict(_policy_row(item.policy) for item in items)
     params = _accept_params(environment, items, range(len(items)), path, producer, 0, policies)
@@ -104,7 +108,7 @@ def accept_each(tx: Tx, environment: str, items: Sequence[NewDelivery], path: st
     return [_enqueued(item, row) for item, row in zip(items, rows, strict=True)]
 
 
-def send(tx: PsycopgTx, environment: str, order: Accept, mode: int) -> Callable[[], dict[int, Enqueued]]:
+def send(tx: PsycopgTx, environment: str, order: EnqueueRequest, mode: int) -> Callable[[], dict[int, EnqueueResult]]:
     """Send a request in pipeline mode, with its policies.
 
     Return a function that reads the results of the items that were not created, by index.
@@ -115,17 +119,17 @@ def send(tx: PsycopgTx, environment: str, order: Accept, mode: int) -> Callable[
     return lambda: {row[0] - 1: _enqueued(items[row[0] - 1], row) for row in rows()}
 
 
-def _enqueued(item: NewDelivery, row: Row) -> Enqueued:
+def _enqueued(item: NewDelivery, row: Row) -> EnqueueResult:
     _, seq, decided, info, state = row
     if decided == "created":
-        return tuple.__new__(Enqueued, (seq, item.delivery_id, _CREATED, None))  # twice as fast as the constructor
-    result = Enqueued(seq, item.delivery_id, Decided(decided), refusal_of(info))
-    return Matched.of(result, state=state) if result.decided is Decided.DUPLICATE else result
+        return tuple.__new__(EnqueueResult, (seq, item.delivery_id, _CREATED, None))  # twice as fast as the constructor
+    result = EnqueueResult(seq, item.delivery_id, AcceptResult(decided), refusal_of(info))
+    return MatchedJob.of(result, state=state) if result.decided is AcceptResult.DUPLICATE else result
 
 
 def _accept(
-    tx: Tx, environment: str, orders: Sequence[Accept], mode: int, policies: dict[int, str]
-) -> list[list[Enqueued]]:
+    tx: Tx, environment: str, orders: Sequence[EnqueueRequest], mode: int, policies: dict[int, str]
+) -> list[list[EnqueueResult]]:
     items = [item for order in orders for item in order.items]
     if not items:
         return [[] for _ in orders]
@@ -211,7 +215,7 @@ def _kind(
     return json.dumps(kind)
 
 
-def _publish(tx: Tx, environment: str, orders: Sequence[Publish], mode: int) -> list[list[Published]]:
+def _publish(tx: Tx, environment: str, orders: Sequence[PublishRequest], mode: int) -> list[list[PublishResult]]:
     events = [event for order in orders for event in order.events]
     if not events:
         return [[] for _ in orders]
@@ -233,7 +237,7 @@ def _publish(tx: Tx, environment: str, orders: Sequence[Publish], mode: int) -> 
     return [[_published(event, *row) for event, row in zip(order.events, rows, strict=False)] for order in orders]
 
 
-def _head(event: NewEvent) -> dict[str, Any]:
+def _head(event: EventToInsert) -> dict[str, Any]:
     return {
         "key": event.event_key,
         "type": event.event_type,
@@ -246,9 +250,11 @@ def _head(event: NewEvent) -> dict[str, Any]:
     }
 
 
-def _published(event: NewEvent, _: int, seq: int, said: str, seqs: str, ids: str, info: str | None) -> Published:
-    decided = Decided(said)
+def _published(
+    event: EventToInsert, _: int, seq: int, said: str, seqs: str, ids: str, info: str | None
+) -> PublishResult:
+    decided = AcceptResult(said)
     raw = bytes.fromhex(ids)
     numbers = map(int, seqs.split(",")) if seqs else ()
-    deliveries = tuple(Enqueued(number, raw[16 * n : 16 * n + 16], decided) for n, number in enumerate(numbers))
-    return Published(event.event_id, decided, deliveries, refusal_of(info))
+    deliveries = tuple(EnqueueResult(number, raw[16 * n : 16 * n + 16], decided) for n, number in enumerate(numbers))
+    return PublishResult(event.event_id, decided, deliveries, refusal_of(info))

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Final
 
 from redrive.errors import LedgerError, LedgerReadOnly
-from redrive.ledger.base import Order
+from redrive.ledger.base import WriteRequest
 from redrive.ledger.postgres import accept
 from redrive.ledger.postgres.connect import lost, state_of
 from redrive.ledger.postgres.notify import Notifier
@@ -23,16 +23,16 @@ MOST_STOPS: Final = 8
 """Lock timeouts allowed per batch before blocked parts are set aside instead of being split further."""
 
 
-class PendingOrder:
+class PendingWrite:
     """A queued enqueue or publish request. ``deliver`` passes its result to the caller, in ``loop`` if set."""
 
     __slots__ = ("deliver", "error", "loop", "maybe_committed", "order", "rejected", "result", "since", "tries")
 
     def __init__(
         self,
-        order: Order[Any],
+        order: WriteRequest[Any],
         rejected: Mapping[str, int],
-        deliver: Callable[[PendingOrder], None],
+        deliver: Callable[[PendingWrite], None],
         loop: asyncio.AbstractEventLoop | None,
     ) -> None:
         self.order = order
@@ -48,7 +48,7 @@ class PendingOrder:
         """Number of tries since the request was set aside to wait for a lock."""
 
 
-class OrderWriter:
+class RequestWriter:
     """The writer of one process's enqueue and publish requests. ``stamped`` identifies the expected ledger."""
 
     def __init__(self, transactions: Transactions, notifier: Notifier, stamped: str) -> None:
@@ -77,13 +77,13 @@ class OrderWriter:
             self._transactions.write(lambda tx, now: tx.many(sql("policy_insert"), sorted(missing.items())), "policy")
             self._stored.update(missing)
 
-    def write(self, group: list[PendingOrder], notify: bool) -> list[PendingOrder]:
+    def write(self, group: list[PendingWrite], notify: bool) -> list[PendingWrite]:
         """Write a batch in one statement and set each request's result or error.
 
         A failing batch is bisected so that one request cannot fail or block the others. Return the requests that were
         not written because another transaction holds a lock they need.
         """
-        blocked: list[PendingOrder] = []
+        blocked: list[PendingWrite] = []
         parts = [group]
         stops = 0
         while parts:
@@ -110,7 +110,7 @@ class OrderWriter:
                 self._notifier.tell_own()
         return blocked
 
-    def write_aside(self, pending: PendingOrder, notify: bool, brief: bool) -> bool:
+    def write_aside(self, pending: PendingWrite, notify: bool, brief: bool) -> bool:
         """Retry one blocked request and set its result or error. Return False if it is still blocked.
 
         The lock timeout is 1 s, or 50 ms if ``brief`` is set.
@@ -124,7 +124,7 @@ class OrderWriter:
         self._notifier.tell_own()
         return True
 
-    def _write(self, group: list[PendingOrder], mode: int) -> None:
+    def _write(self, group: list[PendingWrite], mode: int) -> None:
         orders = [pending.order for pending in group]
         policies: dict[int, str] = {}
         for order in orders:
@@ -162,7 +162,9 @@ class OrderWriter:
         if uncounted:
             self._count(uncounted)
 
-    def _take_all(self, orders: list[Order[Any]], mode: int, policies: dict[int, str], tx: PostgresTx) -> list[Any]:
+    def _take_all(
+        self, orders: list[WriteRequest[Any]], mode: int, policies: dict[int, str], tx: PostgresTx
+    ) -> list[Any]:
         return accept.take_all(tx, self._stamped, orders, mode, policies)
 
     def _count(self, counts: Counter[str]) -> None:

@@ -12,7 +12,7 @@ from redrive.ledger.postgres.connect import CONNECT_TIMEOUT_S, PostgresUrl, conn
 from redrive.ledger.postgres.statements import text_of
 
 
-class Watch:
+class BlockerMonitor:
     """A context manager that records which sessions block ``pid``. It connects only after ``every_s`` seconds."""
 
     def __init__(self, url: PostgresUrl, pid: int, every_s: float) -> None:

@@ -23,9 +23,9 @@ from redrive.ledger.postgres.tx import (
     AsyncpgTx,
     AsyncPsycopgTx,
     DjangoTx,
+    PostgresSqlAlchemyTx,
     PostgresTx,
     PsycopgTx,
-    SqlAlchemyTx,
     bridged,
 )
 from redrive.ledger.statements import sql
@@ -35,7 +35,7 @@ _ASYNCPG: Final = frozenset({"asyncpg.Connection", "asyncpg.PoolConnectionProxy"
 T = TypeVar("T")
 
 
-class Callers:
+class CallerTransactions:
     """A runner for operations in the application's transactions. Tests pass ``clock`` to override ledger time."""
 
     def __init__(self, url: PostgresUrl, clock: Callable[[], int] | None) -> None:
@@ -148,7 +148,7 @@ def _check_psycopg(connection: Any) -> None:
         raise no_transaction("start a transaction: with connection.transaction(): ...")
 
 
-def _sqlalchemy_tx(connection: Any, schema: str) -> SqlAlchemyTx:
+def _sqlalchemy_tx(connection: Any, schema: str) -> PostgresSqlAlchemyTx:
     if hasattr(connection, "run_sync"):
         raise await_it()
     if hasattr(connection, "get_bind"):  # a Session
@@ -159,7 +159,7 @@ def _sqlalchemy_tx(connection: Any, schema: str) -> SqlAlchemyTx:
         raise _another_database("the ledger")
     if postgres_autocommits(connection.connection.dbapi_connection):
         raise no_transaction("use a connection without isolation_level AUTOCOMMIT")
-    return SqlAlchemyTx(connection, schema)
+    return PostgresSqlAlchemyTx(connection, schema)
 
 
 def _django_tx(connection: Any, schema: str) -> DjangoTx:

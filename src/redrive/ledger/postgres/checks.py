@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from redrive.errors import RedriveError
 from redrive.ledger import checks
-from redrive.ledger.checks import Finding
+from redrive.ledger.checks import CheckResult
 from redrive.ledger.postgres import install, migrate
 from redrive.ledger.postgres.connect import PostgresUrl, connect, translated
 from redrive.ledger.postgres.statements import text_of
@@ -49,7 +49,7 @@ _WANTED: Final[Mapping[str, tuple[tuple[str, ...], bool, str]]] = {
 }
 
 
-def look(url: PostgresUrl, environment: str) -> Iterator[Finding]:
+def look(url: PostgresUrl, environment: str) -> Iterator[CheckResult]:
     """Run all checks. Raise if the server is unreachable or the ledger belongs to another environment."""
     with closing(connect(url, bare=True)) as conn, translated(url.where):
         yield checks.ok("ledger", url.where)
@@ -73,7 +73,7 @@ def look(url: PostgresUrl, environment: str) -> Iterator[Finding]:
         yield from _ledger(conn, url, environment, server.user)
 
 
-def _settings(found: Mapping[str, str]) -> Iterator[Finding]:
+def _settings(found: Mapping[str, str]) -> Iterator[CheckResult]:
     for name, (good, vital, advice) in _WANTED.items():
         value = found.get(name, "unknown")
         if value in good:
@@ -82,7 +82,7 @@ def _settings(found: Mapping[str, str]) -> Iterator[Finding]:
             yield (checks.failed if vital else checks.warning)(name, value, advice)
 
 
-def _replication(standbys: list[tuple[Any, ...]]) -> Finding:
+def _replication(standbys: list[tuple[Any, ...]]) -> CheckResult:
     modes = {True: "synchronous", False: "asynchronous", None: "unknown mode"}
     value = "standbys: " + ", ".join(f"{name or 'unnamed'} ({modes[waits]})" for name, waits in standbys)
     if any(waits is False for _, waits in standbys):
@@ -97,7 +97,7 @@ def _replication(standbys: list[tuple[Any, ...]]) -> Finding:
     return checks.ok("replication", value)
 
 
-def _clock(conn: psycopg.Connection[Any], url: PostgresUrl) -> Finding:
+def _clock(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResult:
     """Measure clock skew, using the fastest of three round trips."""
     looks = []
     for _ in range(3):
@@ -109,7 +109,7 @@ def _clock(conn: psycopg.Connection[Any], url: PostgresUrl) -> Finding:
     return checks.clock(difference, took // 2 + 1, "the server")
 
 
-def _pooler(conn: psycopg.Connection[Any], url: PostgresUrl) -> Finding:
+def _pooler(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResult:
     """Detect a connection pooler by its fake backend PID, and transaction pooling by clients sharing a session."""
     (pid,) = _rows(conn, url, "check_pid")[0]
     if pid == conn.info.backend_pid:
@@ -132,7 +132,7 @@ def _pooler(conn: psycopg.Connection[Any], url: PostgresUrl) -> Finding:
     return checks.failed("pooler", "one session per transaction", advice)
 
 
-def _headroom(server: int, used: int, database: int, in_database: int, user: int, of_user: int) -> Finding:
+def _headroom(server: int, used: int, database: int, in_database: int, user: int, of_user: int) -> CheckResult:
     limits = [("max_connections", server - used)]
     if database >= 0:
         limits.append(("the database's CONNECTION LIMIT", database - in_database))
@@ -149,7 +149,7 @@ def _headroom(server: int, used: int, database: int, in_database: int, user: int
     )
 
 
-def _ledger(conn: psycopg.Connection[Any], url: PostgresUrl, environment: str, user: str) -> Iterator[Finding]:
+def _ledger(conn: psycopg.Connection[Any], url: PostgresUrl, environment: str, user: str) -> Iterator[CheckResult]:
     missing = _rows(conn, url, "check_privileges", url.schema)
     if missing:
         yield _privileges(missing, url.schema, user)
@@ -175,7 +175,7 @@ def _ledger(conn: psycopg.Connection[Any], url: PostgresUrl, environment: str, u
         yield _claim(conn, url)
 
 
-def _sequences(sequences: list[tuple[Any, ...]]) -> Finding:
+def _sequences(sequences: list[tuple[Any, ...]]) -> CheckResult:
     fixes = {name: statement for name, is_behind, statement in sequences if is_behind}
     if not fixes:
         return checks.ok("sequences", "none is behind its table")
@@ -186,7 +186,7 @@ def _sequences(sequences: list[tuple[Any, ...]]) -> Finding:
     )
 
 
-def _claim(conn: psycopg.Connection[Any], url: PostgresUrl) -> Finding:
+def _claim(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResult:
     """Check that the query with which workers claim deliveries runs, using a nonexistent handler and rolling back."""
     try:
         with translated(url.where), conn.transaction(force_rollback=True):
@@ -196,7 +196,7 @@ def _claim(conn: psycopg.Connection[Any], url: PostgresUrl) -> Finding:
     return checks.ok("claim", "ran an empty claim and rolled it back")
 
 
-def _functions(there: install.Installed | None, missing: list[str]) -> Finding:
+def _functions(there: install.InstalledFunctions | None, missing: list[str]) -> CheckResult:
     release = "an earlier release" if there is None else f"redrive {there.release}"
     if missing:
         return checks.failed(
@@ -205,7 +205,7 @@ def _functions(there: install.Installed | None, missing: list[str]) -> Finding:
     return checks.warning("functions", f"installed by {release}", "run: redrive migrate")
 
 
-def _privileges(missing: list[tuple[Any, ...]], schema: str, user: str) -> Finding:
+def _privileges(missing: list[tuple[Any, ...]], schema: str, user: str) -> CheckResult:
     who = '"' + user.replace('"', '""') + '"'
     grants = {
         "SCHEMA": f"GRANT USAGE ON SCHEMA {schema} TO {who}",

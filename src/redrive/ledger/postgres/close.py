@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import Final
 
-from redrive.domain.delivery import AFTER_SUCCESS, Closed, Closing, LeaseKey, lease_key
+from redrive.domain.delivery import AFTER_SUCCESS, AttemptCompletion, CompletionStatus, LeaseKey, lease_key
 from redrive.domain.outcome import SUCCESS, Flag, OutcomeKind
 from redrive.ledger.lifecycle.close import StateRow, close_one, lock_blocked_gates, store_results
-from redrive.ledger.lifecycle.failure_batches import Failure, Verdict
+from redrive.ledger.lifecycle.failure_batches import Failure, FailureBatchKey
 from redrive.ledger.postgres.statements import array
 from redrive.ledger.postgres.tx import PostgresTx
 from redrive.ledger.statements import sql, steady
@@ -20,12 +20,12 @@ _SUCCESS_COLUMNS: Final = attrgetter("seq", "fence", "generation", "attempt", "s
 Group = tuple[OutcomeKind, str, int | None, int]
 
 
-def successes(closings: Sequence[Closing]) -> dict[Group, list[Closing]]:
+def successes(closings: Sequence[AttemptCompletion]) -> dict[Group, list[AttemptCompletion]]:
     """Group the successful attempts that can be recorded in bulk, sorting each group by delivery sequence number.
 
     If a delivery appears more than once in ``closings``, only its first entry is considered.
     """
-    groups: dict[Group, list[Closing]] = {}
+    groups: dict[Group, list[AttemptCompletion]] = {}
     first = {c.seq: c for c in reversed(closings)}
     outcome, members = None, []
     for c in map(first.__getitem__, sorted(first)):
@@ -38,7 +38,7 @@ def successes(closings: Sequence[Closing]) -> dict[Group, list[Closing]]:
     return groups
 
 
-def close_group(tx: PostgresTx, worker: int, group: Group, closings: Sequence[Closing]) -> set[LeaseKey]:
+def close_group(tx: PostgresTx, worker: int, group: Group, closings: Sequence[AttemptCompletion]) -> set[LeaseKey]:
     """Record one group of successes whose leases are still valid. Return the keys of the leases recorded."""
     kind, category, status, flags = group
     columns = list(zip(*map(_SUCCESS_COLUMNS, closings), strict=True))
@@ -55,8 +55,8 @@ def close_group(tx: PostgresTx, worker: int, group: Group, closings: Sequence[Cl
 
 
 def close_failures(
-    tx: PostgresTx, worker: int, verdict: Verdict, failures: Sequence[Failure]
-) -> tuple[list[Closing], int]:
+    tx: PostgresTx, worker: int, verdict: FailureBatchKey, failures: Sequence[Failure]
+) -> tuple[list[AttemptCompletion], int]:
     """Record one batch of failures. Return those that passed the statement's checks, and the ledger's time."""
     numbers = [(c.seq, c.fence, c.started_at, c.deferrals, c.duration_us, delay) for c, delay in failures]
     excerpts = json.dumps([c.outcome.error or c.outcome.excerpt for c, _ in failures])
@@ -67,7 +67,7 @@ def close_failures(
     return [c for c, _ in failures if c.seq in done], now
 
 
-def close_rest(tx: PostgresTx, now: int, worker: int, closings: Sequence[Closing]) -> list[Closed]:
+def close_rest(tx: PostgresTx, now: int, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
     """Lock the deliveries together, then record their outcomes one by one. Return results in input order."""
     steady(tx)
     seqs = {c.seq for c in closings}
@@ -78,7 +78,7 @@ def close_rest(tx: PostgresTx, now: int, worker: int, closings: Sequence[Closing
     results = []
     for c in closings:
         if c.seq in locked:  # by another transaction
-            results.append(Closed.LATER)
+            results.append(CompletionStatus.LATER)
             continue
         # The prefetched row is stale after the delivery's first outcome, so use it only once.
         results.append(close_one(tx, now, worker, c, states.pop(c.seq, None)))

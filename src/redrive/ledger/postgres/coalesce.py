@@ -19,9 +19,9 @@ from concurrent.futures import Future
 from typing import Any, Final, Protocol, TypeVar
 
 from redrive.errors import LedgerBusy, LedgerError
-from redrive.ledger.base import Accept, Order
+from redrive.ledger.base import EnqueueRequest, WriteRequest
 from redrive.ledger.postgres.accept import keys_of, size
-from redrive.ledger.postgres.batch_writer import PendingOrder
+from redrive.ledger.postgres.batch_writer import PendingWrite
 from redrive.ledger.postgres.transact import PATIENCE_S
 from redrive.process import fork
 from redrive.process.threads import DaemonExecutor, start_thread
@@ -36,14 +36,14 @@ ASIDE: Final = 8
 _log = logging.getLogger("redrive.ledger")
 
 
-class Writer(Protocol):
+class BatchWriter(Protocol):
     """A batch writer. Both methods set the result or error of each request that is not blocked."""
 
-    def write(self, group: list[PendingOrder], notify: bool) -> list[PendingOrder]:
+    def write(self, group: list[PendingWrite], notify: bool) -> list[PendingWrite]:
         """Write a batch and return the requests blocked by another transaction."""
         ...
 
-    def write_aside(self, pending: PendingOrder, notify: bool, brief: bool) -> bool:
+    def write_aside(self, pending: PendingWrite, notify: bool, brief: bool) -> bool:
         """Retry one blocked request. Return False if it is still blocked."""
         ...
 
@@ -52,28 +52,28 @@ class Coalescer:
     """A thread that batches requests, plus a small pool for blocked ones. ``wake()`` notifies workers."""
 
     def __init__(
-        self, writer: Writer, wake: Callable[[], None] | None, clock: Callable[[], float] = time.monotonic
+        self, writer: BatchWriter, wake: Callable[[], None] | None, clock: Callable[[], float] = time.monotonic
     ) -> None:
         self._writer = writer
         self._wake = wake
         self._clock = clock
-        self._queue: queue.SimpleQueue[PendingOrder | None] = queue.SimpleQueue()
+        self._queue: queue.SimpleQueue[PendingWrite | None] = queue.SimpleQueue()
         """Incoming requests. None wakes the thread to check for a pending notification or shutdown."""
         self._thread: threading.Thread | None = None
         self._lock = threading.Lock()
         self._closed = False
         self._notified = float("-inf")
         self._owed = False
-        self._next_batch: list[PendingOrder] = []
+        self._next_batch: list[PendingWrite] = []
         self._aside: DaemonExecutor | None = None
         self._aside_keys: Counter[bytes] = Counter()
         self._aside_count = 0
 
-    def take(self, order: Order[R], rejected: Mapping[str, int]) -> R:
+    def take(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         """Submit a request and block until it is committed."""
         future: Future[R] = Future()
 
-        def deliver(pending: PendingOrder) -> None:
+        def deliver(pending: PendingWrite) -> None:
             if not future.set_running_or_notify_cancel():
                 return
             if pending.error is not None:
@@ -81,15 +81,15 @@ class Coalescer:
             else:
                 future.set_result(pending.result)
 
-        self._put(PendingOrder(order, rejected, deliver, None))
+        self._put(PendingWrite(order, rejected, deliver, None))
         return fork.result_of(future)
 
-    async def take_async(self, order: Order[R], rejected: Mapping[str, int]) -> R:
+    async def take_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         """Submit a request and await its commit. Cancelling the wait does not cancel the request."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[R] = loop.create_future()
 
-        def deliver(pending: PendingOrder) -> None:
+        def deliver(pending: PendingWrite) -> None:
             if future.cancelled():
                 return
             if pending.error is not None:
@@ -97,10 +97,10 @@ class Coalescer:
             else:
                 future.set_result(pending.result)
 
-        self._put(PendingOrder(order, rejected, deliver, loop))
+        self._put(PendingWrite(order, rejected, deliver, loop))
         return await future
 
-    def _put(self, pending: PendingOrder) -> None:
+    def _put(self, pending: PendingWrite) -> None:
         with self._lock:
             if self._closed:
                 raise LedgerError("the ledger is closed")
@@ -130,9 +130,9 @@ class Coalescer:
             if group:
                 self._write(group)
 
-    def _write(self, group: list[PendingOrder]) -> None:
+    def _write(self, group: list[PendingWrite]) -> None:
         notify = self._due()
-        blocked: list[PendingOrder] = []
+        blocked: list[PendingWrite] = []
         try:
             blocked = self._writer.write(group, notify)
         except BaseException as exc:
@@ -180,7 +180,7 @@ class Coalescer:
 
     # Requests blocked by other transactions.
 
-    def _put_aside(self, pending: PendingOrder) -> None:
+    def _put_aside(self, pending: PendingWrite) -> None:
         with self._lock:
             if self._aside is None:
                 self._aside = DaemonExecutor(ASIDE, "redrive-aside")
@@ -195,13 +195,13 @@ class Coalescer:
             )
             self._hand_back([pending])
 
-    def _leave_aside(self, pending: PendingOrder) -> None:
+    def _leave_aside(self, pending: PendingWrite) -> None:
         with self._lock:
             self._aside_count -= 1
             self._aside_keys.subtract(set(keys_of(pending.order)))
             self._aside_keys = +self._aside_keys
 
-    def _work_aside(self, pending: PendingOrder) -> None:
+    def _work_aside(self, pending: PendingWrite) -> None:
         # With more blocked requests than threads, wait only briefly: the next request may already be unblocked.
         brief = self._aside_count > ASIDE or pending.tries == 0
         pending.tries += 1
@@ -222,14 +222,14 @@ class Coalescer:
         self._queue.put(None)
         self._hand_back([pending])
 
-    def _gather(self) -> list[PendingOrder]:
+    def _gather(self) -> list[PendingWrite]:
         """Collect the next batch of requests that can share a statement."""
-        group: list[PendingOrder] = []
+        group: list[PendingWrite] = []
         keys: set[bytes] = set()
         put_off, self._next_batch = self._next_batch, []
         items = held = 0
 
-        def fits(pending: PendingOrder) -> bool:
+        def fits(pending: PendingWrite) -> bool:
             nonlocal items, held
             order = pending.order
             first = group[0].order if group else order
@@ -270,8 +270,8 @@ class Coalescer:
                 self._next_batch.append(job)
         return group
 
-    def _hand_back(self, group: list[PendingOrder]) -> None:
-        by_loop: dict[asyncio.AbstractEventLoop | None, list[PendingOrder]] = {}
+    def _hand_back(self, group: list[PendingWrite]) -> None:
+        by_loop: dict[asyncio.AbstractEventLoop | None, list[PendingWrite]] = {}
         for pending in group:
             by_loop.setdefault(pending.loop, []).append(pending)
         for loop, members in by_loop.items():
@@ -282,11 +282,11 @@ class Coalescer:
                     loop.call_soon_threadsafe(_deliver_all, members)
 
 
-def _deliver_all(group: list[PendingOrder]) -> None:
+def _deliver_all(group: list[PendingWrite]) -> None:
     for pending in group:
         pending.deliver(pending)
 
 
-def _length(order: Order[Any]) -> int:
-    parts: Sequence[Any] = order.items if isinstance(order, Accept) else getattr(order, "events", ())
+def _length(order: WriteRequest[Any]) -> int:
+    parts: Sequence[Any] = order.items if isinstance(order, EnqueueRequest) else getattr(order, "events", ())
     return sum(len(part.payload or b"") for part in parts)

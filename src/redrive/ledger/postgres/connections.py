@@ -62,28 +62,28 @@ class QueryPlans:
             self._made, self._mode = now, mode
 
 
-class Session(NamedTuple):
+class PostgresSession(NamedTuple):
     """A connection and the state of its cached plans."""
 
     conn: psycopg.Connection[Any]
     plans: QueryPlans
 
 
-class Lender(Protocol):
+class ListenConnectionOwner(Protocol):
     """The owner of the LISTEN connection, which is always open and can also run statements."""
 
     @property
     def connected(self) -> bool:
         """Whether the connection is open."""
 
-    def lend(self, within_s: float) -> Session | None:
+    def lend(self, within_s: float) -> PostgresSession | None:
         """Return the connection for exclusive use, or None if it is closed or stays in use for ``within_s`` seconds."""
 
     def take_back(self) -> None:
         """End a loan. The borrower has closed the connection if it is unusable."""
 
 
-_Loan = tuple[Session, Lender | None]
+_Loan = tuple[PostgresSession, ListenConnectionOwner | None]
 """A connection in use, and its owner if that is not the pool."""
 
 
@@ -98,14 +98,14 @@ class Connections:
     def __init__(self, url: PostgresUrl, keep: int) -> None:
         self._url = url
         self._keep = keep
-        self._idle: list[tuple[Session, float]] = []
+        self._idle: list[tuple[PostgresSession, float]] = []
         """Idle connections, each with the time of its last use. The most recent is last."""
         self._in_use = 0
         self._changed = threading.Condition(threading.Lock())
         self._requests: deque[float] = deque([float("-inf")], BUSY_REQUESTS)
         self._busy_until = self._refused_until = 0.0
         self._closed = False
-        self.lender: Lender | None = None
+        self.lender: ListenConnectionOwner | None = None
 
     @contextlib.contextmanager
     def use(self, *, fresh: bool = False) -> Iterator[psycopg.Connection[Any]]:
@@ -143,7 +143,7 @@ class Connections:
         if not fresh and (loan := self._reuse(now)):
             return loan
         try:
-            session = Session(connect(self._url), QueryPlans(self._url.schema))
+            session = PostgresSession(connect(self._url), QueryPlans(self._url.schema))
         except LedgerUnavailable as exc:
             if not was_refused(exc):
                 raise
@@ -192,7 +192,7 @@ class Connections:
             self._in_use += 1
             return self._idle.pop()[0], None
 
-    def _release(self, session: Session) -> None:
+    def _release(self, session: PostgresSession) -> None:
         now = time.monotonic()
         with self._changed:
             self._in_use -= 1
@@ -228,7 +228,7 @@ def _clean(conn: psycopg.Connection[Any]) -> bool:
     return bool(conn.info.transaction_status.name == "IDLE")
 
 
-class Dedicated:
+class DedicatedThread:
     """A thread for work that must not wait behind other work. It has its own connection unless given ``shared``."""
 
     def __init__(self, url: PostgresUrl, name: str, shared: Connections | None = None) -> None:

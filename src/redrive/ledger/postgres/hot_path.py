@@ -9,16 +9,16 @@ from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from redrive.domain import identity
-from redrive.domain.delivery import Closed, Closing, Lease, LeaseKey, lease_key, leases_of
-from redrive.domain.ports import Claimed, Extended, Granted, Unregistered, Wants, unheard
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus, Lease, LeaseKey, lease_key, leases_of
+from redrive.domain.ports import ClaimResult, Granted, LaneDemand, RenewalResult, Unregistered, unheard
 from redrive.errors import LedgerUnavailable
 from redrive.ledger.lifecycle import failure_batches
-from redrive.ledger.lifecycle.cancelled_claims import Leftovers
-from redrive.ledger.lifecycle.failure_batches import Failure, Verdict
+from redrive.ledger.lifecycle.cancelled_claims import AbandonedClaims
+from redrive.ledger.lifecycle.failure_batches import Failure, FailureBatchKey
 from redrive.ledger.postgres import close as closing
 from redrive.ledger.postgres.connect import state_of, was_refused
-from redrive.ledger.postgres.connections import Dedicated
-from redrive.ledger.postgres.round_robin import Turns, read
+from redrive.ledger.postgres.connections import DedicatedThread
+from redrive.ledger.postgres.round_robin import PostgresRotation, read
 from redrive.ledger.postgres.statements import array
 from redrive.ledger.postgres.transact import Transactions
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
@@ -48,11 +48,11 @@ class HotPath:
         self._url = url = transactions.url
         self._observe = transactions.observe
         self._statement = transactions.statement
-        self._claims = Dedicated(url, "claim", transactions.connections)
-        self._closes = Dedicated(url, "close", transactions.connections)
-        self._beats = Dedicated(url, "beat")
+        self._claims = DedicatedThread(url, "claim", transactions.connections)
+        self._closes = DedicatedThread(url, "close", transactions.connections)
+        self._beats = DedicatedThread(url, "beat")
         """Keeps a connection while leases are held, so that heartbeats do not compete for one."""
-        self._pooled_beats = Dedicated(url, "beat", transactions.connections)
+        self._pooled_beats = DedicatedThread(url, "beat", transactions.connections)
         """Used without leases, or if the server has no connection for ``_beats``."""
         self._seen: dict[str | int, int] = {}
         """The latest ``started_at`` that each of this process's workers was given, by name if it has one."""
@@ -60,8 +60,8 @@ class HotPath:
         """Workers whose last claim got no response but may have committed."""
         self._claimers: dict[int, int] = {}
         """The backend PID that ran each worker's last claim."""
-        self._turns: dict[int, Turns] = {}
-        self._leftovers = Leftovers()
+        self._turns: dict[int, PostgresRotation] = {}
+        self._leftovers = AbandonedClaims()
 
     def expire_connections(self, idle_s: float) -> None:
         """Close the connections that have been unused for ``idle_s`` seconds."""
@@ -76,22 +76,22 @@ class HotPath:
         self,
         worker: int,
         routes: Sequence[tuple[str, int]],
-        wants: Wants,
+        wants: LaneDemand,
         lease_us: int,
         *,
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = unheard,
-    ) -> Claimed:
+    ) -> ClaimResult:
         if sum(wants) <= 0 or not routes:
-            return Claimed([], [])
-        turns = self._turns.get(worker) or self._turns.setdefault(worker, Turns())
+            return ClaimResult([], [])
+        turns = self._turns.get(worker) or self._turns.setdefault(worker, PostgresRotation())
         order = turns.rota.order(routes, wants)
         numbers = [identity.route_of(*route) for route in order]
         query, left_out = ("reserve_without", (json.dumps(without),)) if without else ("reserve", ())
         name = workers.name_of(worker)
 
-        def claim(conn: psycopg.Connection[Any], again: bool) -> Claimed:
+        def claim(conn: psycopg.Connection[Any], again: bool) -> ClaimResult:
             unsure = again or worker in self._unsure
             since = self._seen.get(name or worker, 0)
             if unsure:
@@ -114,10 +114,10 @@ class HotPath:
             turns.rota.served(order, wants, leases)
             dwells = [row[11] - row[23] for row in rows]
             if info is None:
-                return Claimed(leases, dwells, more=True)
+                return ClaimResult(leases, dwells, more=True)
             turns.learn(info)
             more, look_at = turns.settle(info, len(leases))
-            return Claimed(
+            return ClaimResult(
                 leases,
                 dwells,
                 look_at,
@@ -146,8 +146,8 @@ class HotPath:
                 return
             time.sleep(0.02)
 
-    async def close_attempts(self, worker: int, closings: Sequence[Closing]) -> list[Closed]:
-        def work(conn: psycopg.Connection[Any], again: bool) -> list[Closed]:
+    async def close_attempts(self, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
+        def work(conn: psycopg.Connection[Any], again: bool) -> list[CompletionStatus]:
             done: set[LeaseKey] = set()
             for group, members in closing.successes(closings).items():
                 done |= self._close_group(conn, worker, group, members)
@@ -155,14 +155,14 @@ class HotPath:
                 for verdict, failures in failure_batches.batches(closings).items():
                     done |= self._close_failures(conn, worker, verdict, failures)
             if len(done) == len(closings):
-                return [Closed.APPLIED] * len(closings)
+                return [CompletionStatus.APPLIED] * len(closings)
             results = []
             for key in map(lease_key, closings):
                 # A second outcome for the same lease uses the slow path.
-                results.append(Closed.APPLIED if key in done else Closed.LATER)
+                results.append(CompletionStatus.APPLIED if key in done else CompletionStatus.LATER)
                 done.discard(key)
             for number in range(LOOKS):
-                left = [index for index, closed in enumerate(results) if closed is Closed.LATER]
+                left = [index for index, closed in enumerate(results) if closed is CompletionStatus.LATER]
                 if not left:
                     break
                 if number:  # another transaction has locked them, usually briefly
@@ -175,7 +175,7 @@ class HotPath:
         return await self._closes.run(work)
 
     def _close_group(
-        self, conn: psycopg.Connection[Any], worker: int, group: closing.Group, members: Sequence[Closing]
+        self, conn: psycopg.Connection[Any], worker: int, group: closing.Group, members: Sequence[AttemptCompletion]
     ) -> set[LeaseKey]:
         has_results = any(map(_RESULT, members))  # they need a second statement in the same transaction
         try:
@@ -188,7 +188,7 @@ class HotPath:
             return set()
 
     def _close_failures(
-        self, conn: psycopg.Connection[Any], worker: int, verdict: Verdict, failures: Sequence[Failure]
+        self, conn: psycopg.Connection[Any], worker: int, verdict: FailureBatchKey, failures: Sequence[Failure]
     ) -> set[LeaseKey]:
         try:
             done, now = self._statement(conn, "close", lambda tx: closing.close_failures(tx, worker, verdict, failures))
@@ -200,8 +200,10 @@ class HotPath:
             failure_batches.report_dead_letters(done, verdict.cause, now)
         return set(map(lease_key, done))
 
-    def _close_rest(self, conn: psycopg.Connection[Any], worker: int, rest: Sequence[Closing]) -> list[Closed]:
-        def work(tx: PostgresTx) -> list[Closed]:
+    def _close_rest(
+        self, conn: psycopg.Connection[Any], worker: int, rest: Sequence[AttemptCompletion]
+    ) -> list[CompletionStatus]:
+        def work(tx: PostgresTx) -> list[CompletionStatus]:
             now: int = tx.rows(sql("clock_read"))[0][0]
             return closing.close_rest(tx, now, worker, rest)
 
@@ -213,7 +215,7 @@ class HotPath:
     async def extend(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> set[int]:
         return (await to_daemon_thread(self.extend_sync, worker, leases, lease_us)).lost
 
-    def extend_sync(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> Extended:
+    def extend_sync(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> RenewalResult:
         work = self._extending(worker, leases, lease_us)
         if not leases:
             self._beats.expire_connections(0.0)
@@ -227,16 +229,16 @@ class HotPath:
 
     def _extending(
         self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int
-    ) -> Callable[[psycopg.Connection[Any], bool], Extended]:
+    ) -> Callable[[psycopg.Connection[Any], bool], RenewalResult]:
         columns = [array(column) for column in zip(*sorted(leases), strict=True)]
         seqs, fences, starts = columns + ["{}"] * (3 - len(columns))
         params = (worker, seqs, fences, starts, lease_us, workers.name_of(worker))
 
-        def work(conn: psycopg.Connection[Any], again: bool) -> Extended:
+        def work(conn: psycopg.Connection[Any], again: bool) -> RenewalResult:
             rows = self._statement(conn, "extend", lambda tx: tx.rows(sql("extend_leases"), params))
             if not rows:
                 raise Unregistered
             ((lost, untouched),) = rows
-            return Extended(set(lost), frozenset(untouched))
+            return RenewalResult(set(lost), frozenset(untouched))
 
         return work

@@ -14,7 +14,7 @@ from functools import cache
 from importlib.resources import files
 from typing import Any, Final, NamedTuple
 
-from redrive.ledger.migrate import Migration, is_older
+from redrive.ledger.migrate import SchemaMigration, is_older
 from redrive.ledger.statements import bare
 
 ROW: Final = 0
@@ -22,7 +22,7 @@ _BASE: Final = "base.sql"
 _CREATED: Final = re.compile(r"^CREATE OR REPLACE FUNCTION \{schema\}\.(\w+)", re.MULTILINE)
 
 
-class Installed(NamedTuple):
+class InstalledFunctions(NamedTuple):
     """The release and digest of a ledger's installed functions."""
 
     release: str
@@ -46,29 +46,29 @@ def digest() -> str:
     return hashlib.sha256(bare("\n".join(functions())).encode()).hexdigest()
 
 
-def step() -> Migration:
+def step() -> SchemaMigration:
     """Return a pseudo-migration that only installs the functions."""
-    return Migration(ROW, "functions", "\n".join(functions()))
+    return SchemaMigration(ROW, "functions", "\n".join(functions()))
 
 
-def found(recorded: Iterable[Sequence[Any]]) -> Installed | None:
+def found(recorded: Iterable[Sequence[Any]]) -> InstalledFunctions | None:
     """Find the functions' entry among ``(version, name, digest)`` migration rows. Return None for 0.3.0 and earlier."""
-    return next((Installed(name, known) for version, name, known in recorded if version == ROW), None)
+    return next((InstalledFunctions(name, known) for version, name, known in recorded if version == ROW), None)
 
 
-def ours(there: Installed | None) -> bool:
+def ours(there: InstalledFunctions | None) -> bool:
     """Return whether this release may install its functions without overwriting a newer release's."""
     from redrive import __version__
 
     return there is None or not is_older(__version__, there.release)
 
 
-def outdated(there: Installed | None) -> bool:
+def outdated(there: InstalledFunctions | None) -> bool:
     """Return whether the installed functions differ from this release's and may be replaced."""
     return ours(there) and (there is None or there.digest != digest())
 
 
-def shared(there: Installed | None) -> bool:
+def shared(there: InstalledFunctions | None) -> bool:
     """Return whether an earlier release installed functions identical to this release's."""
     from redrive import __version__
 

@@ -10,25 +10,35 @@ from typing import Any, Final, TypeVar, cast
 
 from redrive.domain import identity
 from redrive.domain.breaker import BreakerRules
-from redrive.domain.delivery import Closed, Closing, Enqueued, Lease, NewDelivery
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus, EnqueueResult, Lease, NewDelivery
 from redrive.domain.policy import Policy
-from redrive.domain.ports import LIVE_US, Claimed, Extended, Grant, Granted, Reaped, Wants, at_once, unheard
+from redrive.domain.ports import (
+    LIVE_US,
+    ClaimResult,
+    Granted,
+    HandlerDefaults,
+    LaneDemand,
+    ReapResult,
+    RenewalResult,
+    at_once,
+    unheard,
+)
 from redrive.domain.worker_report import WorkerReport
 from redrive.errors import EnvironmentMismatch, InvalidInput, LedgerError
-from redrive.ledger.base import Accept, MergingAccept, Order
+from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest, WriteRequest
 from redrive.ledger.lifecycle import reap as reaping
 from redrive.ledger.lifecycle import worker_report as reporting
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.postgres import accept
-from redrive.ledger.postgres.batch_writer import OrderWriter
-from redrive.ledger.postgres.callers import Callers, begun
+from redrive.ledger.postgres.batch_writer import RequestWriter
+from redrive.ledger.postgres.callers import CallerTransactions, begun
 from redrive.ledger.postgres.coalesce import Coalescer
 from redrive.ledger.postgres.connect import PostgresUrl, connect, leave_to_parent, translated
 from redrive.ledger.postgres.hot_path import HotPath
 from redrive.ledger.postgres.migrate import check
 from redrive.ledger.postgres.notify import Notifier
 from redrive.ledger.postgres.pipelined import NeedsOneStatement, accept_parts
-from redrive.ledger.postgres.polling import Looks
+from redrive.ledger.postgres.polling import PollState
 from redrive.ledger.postgres.transact import KEPT, Transactions
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
 from redrive.ledger.statements import sql
@@ -54,7 +64,7 @@ class PostgresLedger:
         self.environment = environment
         self._closed = False
         self._transactions = Transactions(self.url, clock)
-        self._callers = Callers(self.url, clock)
+        self._callers = CallerTransactions(self.url, clock)
         self._stamped = self._identify()
         self._begin()
         fork.in_child(self, PostgresLedger._begin_anew)
@@ -63,9 +73,9 @@ class PostgresLedger:
         """Create the components that own threads and connections, which start on demand."""
         self._threads = DaemonExecutor(KEPT, "redrive-ledger")
         self._notifier = Notifier(self._transactions)
-        self._looks = Looks(self._transactions, self._notifier)
+        self._looks = PollState(self._transactions, self._notifier)
         self._hot_path = HotPath(self._transactions)
-        self._orders = OrderWriter(self._transactions, self._notifier, self._stamped)
+        self._orders = RequestWriter(self._transactions, self._notifier, self._stamped)
         self._coalescer = Coalescer(self._orders, self._notifier.tell_others if self.url.notify else None)
 
     def _begin_anew(self) -> None:
@@ -115,19 +125,19 @@ class PostgresLedger:
 
     # Enqueueing and publishing.
 
-    def take(self, order: Order[R], rejected: Mapping[str, int]) -> R:
-        if isinstance(order, MergingAccept):
+    def take(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+        if isinstance(order, MergingEnqueueRequest):
             return cast("R", self._take_alone(order, rejected))
         return self._coalescer.take(order, rejected)
 
-    async def take_async(self, order: Order[R], rejected: Mapping[str, int]) -> R:
-        if isinstance(order, MergingAccept):
+    async def take_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
+        if isinstance(order, MergingEnqueueRequest):
             # Waiting for another producer's key must not occupy the threads that a worker in this process needs.
             return cast("R", await asyncio.shield(asyncio.to_thread(self._take_alone, order, rejected)))
         return await self._coalescer.take_async(order, rejected)
 
-    def take_parts(self, parts: Callable[[], Iterable[Accept]]) -> dict[int, Enqueued] | None:
-        def operation(tx: Tx, now: int) -> dict[int, Enqueued]:
+    def take_parts(self, parts: Callable[[], Iterable[EnqueueRequest]]) -> dict[int, EnqueueResult] | None:
+        def operation(tx: Tx, now: int) -> dict[int, EnqueueResult]:
             assert isinstance(tx, PsycopgTx)
             self._notifier.notifies_on(tx.conn)
             return accept_parts(tx, self._stamped, parts(), accept.NOTIFY if self.url.notify else 0)
@@ -141,38 +151,38 @@ class PostgresLedger:
         self._notifier.tell_own()
         return duplicates
 
-    def _take_alone(self, order: MergingAccept, rejected: Mapping[str, int]) -> list[Enqueued]:
+    def _take_alone(self, order: MergingEnqueueRequest, rejected: Mapping[str, int]) -> list[EnqueueResult]:
         """Write a request that needs several statements, and therefore cannot join a group commit."""
         self._orders.store_policies(accept.policies_of(order))
 
-        def operation(tx: Tx, now: int) -> list[Enqueued]:
+        def operation(tx: Tx, now: int) -> list[EnqueueResult]:
             result = accept.take_in(tx, self._stamped, order)
             tx.many(sql("rejection_count"), sorted(rejected.items()))
             return result
 
         return self.transact_sync(operation, "enqueue")
 
-    def take_in(self, connection: Any, order: Order[R]) -> R:
+    def take_in(self, connection: Any, order: WriteRequest[R]) -> R:
         self._orders.store_policies(accept.policies_of(order))
         return self._callers.run(connection, self._accepting(order))
 
-    async def take_in_async(self, connection: Any, order: Order[R]) -> R:
+    async def take_in_async(self, connection: Any, order: WriteRequest[R]) -> R:
         policies = accept.policies_of(order)
         if not self._orders.stored(policies):
             await asyncio.to_thread(self._orders.store_policies, policies)
         return await self._callers.run_async(connection, self._accepting(order))
 
-    def _accepting(self, order: Order[R]) -> Callable[[PostgresTx], R]:
+    def _accepting(self, order: WriteRequest[R]) -> Callable[[PostgresTx], R]:
         def work(tx: PostgresTx) -> R:
             mode = accept.NOTIFY if self._coalescer.may_notify() else 0
             return accept.take_in(tx, self._stamped, order, mode)
 
         return work
 
-    def take_own(self, tx: Tx, now: int, order: Order[R]) -> R:
+    def take_own(self, tx: Tx, now: int, order: WriteRequest[R]) -> R:
         return accept.take_all(tx, self._stamped, [order], 0, accept.policies_of(order))[0]
 
-    def accept_own(self, tx: Tx, now: int, items: Sequence[NewDelivery]) -> list[Enqueued]:
+    def accept_own(self, tx: Tx, now: int, items: Sequence[NewDelivery]) -> list[EnqueueResult]:
         return accept.accept_each(tx, self._stamped, items, ENGINES_PATH, ENGINES_PATH)
 
     # Transactions.
@@ -219,7 +229,7 @@ class PostgresLedger:
         self,
         name: str,
         routes: Iterable[tuple[str, int]],
-        grants: Sequence[Grant] = (),
+        grants: Sequence[HandlerDefaults] = (),
         slots: int = 0,
         app_version: str | None = None,
     ) -> int:
@@ -244,13 +254,13 @@ class PostgresLedger:
         self,
         worker: int,
         routes: Sequence[tuple[str, int]],
-        wants: Wants,
+        wants: LaneDemand,
         lease_us: int,
         *,
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = unheard,
-    ) -> Claimed:
+    ) -> ClaimResult:
         return await self._hot_path.claim(worker, routes, wants, lease_us, solo=solo, without=without, granted=granted)
 
     async def report(self, worker: int, report: WorkerReport, rules: BreakerRules) -> frozenset[str]:
@@ -259,13 +269,13 @@ class PostgresLedger:
     async def leftover(self, worker: int) -> list[Lease]:
         return await self._hot_path.leftover(worker)
 
-    async def close_attempts(self, worker: int, closings: Sequence[Closing]) -> list[Closed]:
+    async def close_attempts(self, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
         return await self._hot_path.close_attempts(worker, closings)
 
     async def extend(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> set[int]:
         return await self._hot_path.extend(worker, leases, lease_us)
 
-    def extend_sync(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> Extended:
+    def extend_sync(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> RenewalResult:
         return self._hot_path.extend_sync(worker, leases, lease_us)
 
     async def reap(
@@ -274,10 +284,10 @@ class PostgresLedger:
         u: Sequence[float],
         routes: Iterable[tuple[str, int]],
         lost_by: Callable[[int], int] = at_once,
-    ) -> Reaped:
+    ) -> ReapResult:
         own = frozenset(routes)
 
-        def operation(tx: Tx, now: int) -> Reaped:
+        def operation(tx: Tx, now: int) -> ReapResult:
             known = set(own)
             for (text,) in tx.rows(sql("worker_live"), (now - LIVE_US,)):
                 known.update((handler, version) for handler, version in json.loads(text))

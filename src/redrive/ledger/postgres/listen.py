@@ -11,7 +11,7 @@ from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, Any, Final
 
 from redrive.ledger.postgres.connect import PostgresUrl, connect
-from redrive.ledger.postgres.connections import QueryPlans, Session
+from redrive.ledger.postgres.connections import PostgresSession, QueryPlans
 from redrive.ledger.postgres.statements import text_of
 
 if TYPE_CHECKING:
@@ -37,14 +37,14 @@ class Listener:
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run, name="redrive-listen", daemon=True)
         self._in_use = threading.Lock()
-        self._session: Session | None = None
+        self._session: PostgresSession | None = None
 
     @property
     def connected(self) -> bool:
         """Whether the connection is listening."""
         return (session := self._session) is not None and not session.conn.closed
 
-    def lend(self, within_s: float) -> Session | None:
+    def lend(self, within_s: float) -> PostgresSession | None:
         """Return the connection for exclusive use, or None if it is closed or stays in use for ``within_s`` seconds."""
         if not self._in_use.acquire(timeout=within_s):
             return None
@@ -81,7 +81,7 @@ class Listener:
                     conn.pgconn.notify_handler = self._notified  # called during a borrower's statements
                     conn.execute(text_of("listen", self._url.schema).dollar)
                     failures = 0
-                    self._session = Session(conn, QueryPlans(self._url.schema))
+                    self._session = PostgresSession(conn, QueryPlans(self._url.schema))
                     try:
                         self._heard()
                         self._listen(conn)

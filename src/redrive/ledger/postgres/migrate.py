@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from redrive.domain.ports import LIVE_US
 from redrive.errors import LedgerBusy, LedgerError, LedgerReadOnly, LedgerVersion, NotALedger, NotFound
 from redrive.ledger import migrate as rules
-from redrive.ledger.migrate import Migration, Pending, RunningWorker
+from redrive.ledger.migrate import PendingMigrations, RunningWorker, SchemaMigration
 from redrive.ledger.postgres import install
-from redrive.ledger.postgres.blockers import Watch
+from redrive.ledger.postgres.blockers import BlockerMonitor
 from redrive.ledger.postgres.connect import PostgresUrl, state_of, translated
 from redrive.ledger.postgres.statements import text_of
 
@@ -35,14 +35,14 @@ _LOCK_NOT_AVAILABLE: Final = "55P03"
 _NO_PRIVILEGE: Final = "42501"
 
 
-class _Named(NamedTuple):
+class _BoundStatement(NamedTuple):
     """A named statement and its parameters."""
 
     name: str
     params: tuple[object, ...] = ()
 
 
-class Server(NamedTuple):
+class ServerInfo(NamedTuple):
     """Properties of the server and the current session."""
 
     version_number: int
@@ -54,7 +54,7 @@ class Server(NamedTuple):
     user: str
 
 
-class _State(NamedTuple):
+class _SchemaState(NamedTuple):
     exists: bool
     may_create_schema: bool
     usage: bool
@@ -63,7 +63,7 @@ class _State(NamedTuple):
     ours: bool
 
 
-def migrations() -> tuple[Migration, ...]:
+def migrations() -> tuple[SchemaMigration, ...]:
     """Return this release's migrations in order."""
     return rules.load(PACKAGE)
 
@@ -76,7 +76,7 @@ def apply(
     *,
     finish: bool = False,
     force: bool = False,
-) -> list[Migration]:
+) -> list[SchemaMigration]:
     """Apply pending migrations in one transaction and return them. Idempotent and safe to run concurrently.
 
     The SQL functions are installed too, and are returned as a pseudo-migration if nothing else is pending. A new ledger
@@ -92,7 +92,7 @@ def apply(
         try:
             server = check_server(conn, url)
             _lock(conn, url)
-            with Watch(url, server.pid, LOCK_WAIT_S / 6) as watch:
+            with BlockerMonitor(url, server.pid, LOCK_WAIT_S / 6) as watch:
                 todo = _apply(conn, url, server, environment, now, finish, force, watch)
             conn.execute("COMMIT")
         except BaseException:
@@ -105,13 +105,13 @@ def apply(
 def _apply(
     conn: psycopg.Connection[Any],
     url: PostgresUrl,
-    server: Server,
+    server: ServerInfo,
     environment: str,
     now: int | None,
     finish: bool,
     force: bool,
-    watch: Watch,
-) -> tuple[Migration, ...]:
+    watch: BlockerMonitor,
+) -> tuple[SchemaMigration, ...]:
     from redrive import __version__
 
     version, there = 0, None
@@ -134,7 +134,7 @@ def _apply(
     _check_privileges(state, url, server)
     try:
         for change in _changes(state, version, todo, there, environment, now):
-            if isinstance(change, _Named):
+            if isinstance(change, _BoundStatement):
                 _run(conn, url, change.name, *change.params)
             else:  # Send the whole script as one simple query, because function bodies contain semicolons.
                 conn.execute(change.replace("{schema}", url.schema))
@@ -156,32 +156,32 @@ def _apply(
 
 
 def _changes(
-    state: _State,
+    state: _SchemaState,
     version: int,
-    todo: tuple[Migration, ...],
-    there: install.Installed | None,
+    todo: tuple[SchemaMigration, ...],
+    there: install.InstalledFunctions | None,
     environment: str,
     now: int | None,
-) -> Iterator[str | _Named]:
+) -> Iterator[str | _BoundStatement]:
     """Yield the SQL scripts and named statements that apply ``todo``, in order."""
     from redrive import __version__
 
     if not state.exists:
-        yield _Named("migration_schema")
+        yield _BoundStatement("migration_schema")
     if version == 0:
-        yield _Named("migration_table")
+        yield _BoundStatement("migration_table")
     base, others = install.functions()
     if install.ours(there):
         yield base
     for step in todo:
         if step.version != install.ROW:
             yield step.text
-            yield _Named("migration_insert", (step.version, step.name, step.digest, step.breaking, now))
+            yield _BoundStatement("migration_insert", (step.version, step.name, step.digest, step.breaking, now))
     if install.ours(there):
         yield others
-        yield _Named("migration_functions", (__version__, install.digest(), now))
+        yield _BoundStatement("migration_functions", (__version__, install.digest(), now))
     if version == 0:
-        yield _Named("ledger_insert", (environment, now))
+        yield _BoundStatement("ledger_insert", (environment, now))
 
 
 def script(
@@ -215,7 +215,7 @@ def script(
         _literal(url, "migration_settings", f"{int(LOCK_WAIT_S * 1000)}ms"),
     ]
     for change in _changes(state, version, todo, there, environment, None):
-        if isinstance(change, _Named):
+        if isinstance(change, _BoundStatement):
             parts.append(_literal(url, change.name, *change.params))
         else:
             parts.append(f"\n{change.replace('{schema}', url.schema).strip()}\n\n")
@@ -223,7 +223,7 @@ def script(
     return "".join(parts)
 
 
-def pending(conn: psycopg.Connection[Any], url: PostgresUrl) -> Pending:
+def pending(conn: psycopg.Connection[Any], url: PostgresUrl) -> PendingMigrations:
     """Return the pending migrations.
 
     Raise :class:`NotFound` if the schema does not exist, or :class:`LedgerVersion` if it is too new.
@@ -271,7 +271,7 @@ def missing_functions(conn: psycopg.Connection[Any], url: PostgresUrl) -> list[s
     return install.missing(name for (name,) in _rows(conn, url, "functions_there"))
 
 
-def installed(conn: psycopg.Connection[Any], url: PostgresUrl) -> install.Installed | None:
+def installed(conn: psycopg.Connection[Any], url: PostgresUrl) -> install.InstalledFunctions | None:
     """Return the release and digest of the installed SQL functions."""
     return install.found(_rows(conn, url, "migration_digests"))
 
@@ -283,10 +283,10 @@ def check_environment(conn: psycopg.Connection[Any], url: PostgresUrl, environme
     rules.check_environment(rows[0][0] if rows else None, environment, url.where)
 
 
-def check_server(conn: psycopg.Connection[Any], url: PostgresUrl) -> Server:
+def check_server(conn: psycopg.Connection[Any], url: PostgresUrl) -> ServerInfo:
     """Return the server's properties. Raise :class:`LedgerError` if its version or encoding is unsupported."""
     with translated(url.where):
-        server = Server(*_rows(conn, url, "migration_server")[0])
+        server = ServerInfo(*_rows(conn, url, "migration_server")[0])
     if server.version_number < OLDEST * 10_000:
         raise LedgerVersion(
             f"ledger {url.where}: PostgreSQL {server.version} is too old",
@@ -316,11 +316,11 @@ def _lock(conn: psycopg.Connection[Any], url: PostgresUrl) -> None:
     _run(conn, url, "migration_settings", f"{int(LOCK_WAIT_S * 1000)}ms")
 
 
-def _state(conn: psycopg.Connection[Any], url: PostgresUrl) -> _State:
-    return _State(*_rows(conn, url, "migration_state", url.schema)[0])
+def _state(conn: psycopg.Connection[Any], url: PostgresUrl) -> _SchemaState:
+    return _SchemaState(*_rows(conn, url, "migration_state", url.schema)[0])
 
 
-def _is_ledger(state: _State, url: PostgresUrl) -> bool:
+def _is_ledger(state: _SchemaState, url: PostgresUrl) -> bool:
     """Return True if the schema is a ledger, or False if it is missing or empty. Otherwise raise."""
     if state.ours:
         if not state.usage:
@@ -346,7 +346,7 @@ def _existing(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
     return _version(conn, url) if _is_ledger(state, url) else 0
 
 
-def _check_privileges(state: _State, url: PostgresUrl, server: Server) -> None:
+def _check_privileges(state: _SchemaState, url: PostgresUrl, server: ServerInfo) -> None:
     missing = None
     if not state.exists and not state.may_create_schema:
         missing = f'GRANT CREATE ON DATABASE "{server.database}" TO "{server.user}"'
@@ -365,9 +365,9 @@ def _version(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
     return version
 
 
-def _lacking(version: int, there: install.Installed | None, *, finish: bool = False) -> Pending:
+def _lacking(version: int, there: install.InstalledFunctions | None, *, finish: bool = False) -> PendingMigrations:
     todo, held = rules.lacking(migrations(), version, finish=finish)
-    return Pending(todo or ((install.step(),) if install.outdated(there) else ()), held)
+    return PendingMigrations(todo or ((install.step(),) if install.outdated(there) else ()), held)
 
 
 def _refuse_newer(conn: psycopg.Connection[Any], url: PostgresUrl, version: int) -> None:
@@ -376,7 +376,7 @@ def _refuse_newer(conn: psycopg.Connection[Any], url: PostgresUrl, version: int)
         rules.refuse_newer(_rows(conn, url, "migration_breaking", known)[0][0], version, url.where)
 
 
-def _refuse_older(conn: psycopg.Connection[Any], url: PostgresUrl, todo: tuple[Migration, ...]) -> None:
+def _refuse_older(conn: psycopg.Connection[Any], url: PostgresUrl, todo: tuple[SchemaMigration, ...]) -> None:
     from redrive import __version__
 
     if any(step.breaking for step in todo):

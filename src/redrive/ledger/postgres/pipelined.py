@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from redrive.domain.delivery import Decided, Enqueued
-from redrive.ledger.base import Accept, MergingAccept
+from redrive.domain.delivery import AcceptResult, EnqueueResult
+from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest
 from redrive.ledger.postgres import accept
 from redrive.ledger.postgres.connect import state_of
 from redrive.ledger.postgres.tx import PsycopgTx
@@ -21,14 +21,16 @@ class NeedsOneStatement(Exception):
     """The batch cannot be enqueued in parts. Roll back the transaction."""
 
 
-def accept_parts(tx: PsycopgTx, environment: str, parts: Iterable[Accept], mode: int) -> dict[int, Enqueued]:
+def accept_parts(
+    tx: PsycopgTx, environment: str, parts: Iterable[EnqueueRequest], mode: int
+) -> dict[int, EnqueueResult]:
     """Send each part without waiting for the previous one. Return the duplicates by their index in the batch."""
-    pending: dict[int, Callable[[], dict[int, Enqueued]]] = {}
+    pending: dict[int, Callable[[], dict[int, EnqueueResult]]] = {}
     first = 0
     try:
         with tx.conn.pipeline():
             for part in parts:
-                if isinstance(part, MergingAccept):
+                if isinstance(part, MergingEnqueueRequest):
                     raise NeedsOneStatement
                 pending[first] = accept.send(tx, environment, part, mode | accept.BRIEF)
                 first += len(part.items)
@@ -38,6 +40,6 @@ def accept_parts(tx: PsycopgTx, environment: str, parts: Iterable[Accept], mode:
             raise NeedsOneStatement from None
         raise
     existing = {first + index: result for first, receive in pending.items() for index, result in receive().items()}
-    if any(result.decided is not Decided.DUPLICATE for result in existing.values()):
+    if any(result.decided is not AcceptResult.DUPLICATE for result in existing.values()):
         raise NeedsOneStatement
     return existing

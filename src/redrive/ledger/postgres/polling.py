@@ -19,7 +19,7 @@ TOLD_LOOK_S: Final = 0.5
 _RECENT_US: Final = 600_000
 
 
-class Look(NamedTuple):
+class PollResult(NamedTuple):
     """The result of the ``look`` query. Times are ledger microseconds."""
 
     now: int
@@ -28,7 +28,7 @@ class Look(NamedTuple):
     """The earliest time at which a lease expires or a delivery reaches its maximum age."""
 
 
-class Looks:
+class PollState:
     """One process's polling state. Safe to use from any thread."""
 
     def __init__(self, transactions: Transactions, notifier: Notifier) -> None:
@@ -36,7 +36,7 @@ class Looks:
         self._notifier = notifier
         self._phase = os.urandom(1)[0] / 256
         """A random fraction of the polling interval, so that idle workers do not all poll at once."""
-        self._last: Look | None = None
+        self._last: PollResult | None = None
 
     def stamp(self) -> int:
         """Return a number that changes whenever a poll is due."""
@@ -59,9 +59,9 @@ class Looks:
         """Discard the cached poll after the reaper has run."""
         self._last = None
 
-    def _ask(self, routes: Iterable[int], after: int) -> Look:
+    def _ask(self, routes: Iterable[int], after: int) -> PollResult:
         params = (array(routes), after)
-        look = Look._make(self._transactions.peek(lambda tx: tx.rows(sql("look"), params), bare=True)[0])
+        look = PollResult._make(self._transactions.peek(lambda tx: tx.rows(sql("look"), params), bare=True)[0])
         self._transactions.observe(look.now)
         self._last = look
         return look

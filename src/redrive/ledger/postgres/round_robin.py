@@ -9,7 +9,7 @@ from collections import OrderedDict
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-from redrive.ledger.lifecycle.round_robin import Rota
+from redrive.ledger.lifecycle.round_robin import RoundRobin
 from redrive.ledger.postgres.statements import array
 from redrive.ledger.tx import Params
 
@@ -23,7 +23,7 @@ IN_VAIN: Final = 2
 LOOK_AT_ALL_S: Final = 0.3
 
 
-class Turns:
+class PostgresRotation:
     """One worker's position in the round robin over handlers, tenants and each tenant's queues (flows).
 
     ``_lows`` stores the index position at which to resume each backlogged flow, sorted by ``flow ^ lane``. This skips
@@ -33,7 +33,7 @@ class Turns:
     """
 
     def __init__(self) -> None:
-        self.rota = Rota()
+        self.rota = RoundRobin()
         self._at: dict[tuple[int, int], tuple[int, int]] = {}
         self._flows: OrderedDict[tuple[int, int], int] = OrderedDict()
         """The flow served last, by tenant share and queue (route and lane)."""

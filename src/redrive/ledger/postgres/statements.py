@@ -20,7 +20,7 @@ _FEW: Final = 16
 _NUMBERED: Final = re.compile(r"\$(\d+)")
 
 
-class Text(NamedTuple):
+class StatementText(NamedTuple):
     """One statement, ready for each kind of driver."""
 
     dollar: str
@@ -32,16 +32,16 @@ class Text(NamedTuple):
 
 
 @cache
-def text_of(name: str, schema: str) -> Text:
+def text_of(name: str, schema: str) -> StatementText:
     """Return the statement called ``name``, without comments."""
     return rendered(texts("postgres")[name], schema)
 
 
-def rendered(source: str, schema: str) -> Text:
+def rendered(source: str, schema: str) -> StatementText:
     """Render SQL with numbered parameters in both parameter styles."""
     dollar = bare(source).replace("{schema}", schema)
     order = tuple(int(number) - 1 for number in _NUMBERED.findall(dollar))
-    return Text(dollar, _NUMBERED.sub("%s", dollar.replace("%", "%%")), order)
+    return StatementText(dollar, _NUMBERED.sub("%s", dollar.replace("%", "%%")), order)
 
 
 def array(values: Iterable[int]) -> str:

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
 
 from redrive.errors import ConfigError
 from redrive.ledger.postgres.connect import driver, state_of
-from redrive.ledger.postgres.statements import Text, rendered, text_of
-from redrive.ledger.statements import Named
-from redrive.ledger.tx import Params, Row, Undo
+from redrive.ledger.postgres.statements import StatementText, rendered, text_of
+from redrive.ledger.statements import StatementName
+from redrive.ledger.tx import Params, Row, Savepoint
 
 if TYPE_CHECKING:
     import psycopg
@@ -27,7 +27,7 @@ _AT_ONCE: Final = {"stream_results": False}
 """Overrides the application's streaming option, since a server-side cursor would run statements incrementally."""
 
 
-class _Savepoint(Undo):
+class _PostgresSavepoint(Savepoint):
     __slots__ = ("_tx",)
 
     def __init__(self, tx: PostgresTx) -> None:
@@ -50,8 +50,8 @@ class PostgresTx:
     def after_commit(self) -> list[Callable[[], None]]:
         return []
 
-    def _text(self, sql: str) -> Text:
-        return text_of(sql, self.schema) if type(sql) is Named else rendered(sql, self.schema)
+    def _text(self, sql: str) -> StatementText:
+        return text_of(sql, self.schema) if type(sql) is StatementName else rendered(sql, self.schema)
 
     def rows(self, sql: str, params: Params = ()) -> list[Row]:
         raise NotImplementedError
@@ -66,12 +66,12 @@ class PostgresTx:
         return sum(self.run(sql, values) for values in params)
 
     @contextmanager
-    def savepoint(self) -> Iterator[Undo]:
+    def savepoint(self) -> Iterator[Savepoint]:
         """Open a savepoint. Nested savepoints can share a name, which refers to the innermost one."""
         told = len(self.after_commit)
         self.post(f"SAVEPOINT {_SAVEPOINT}")
         try:
-            yield _Savepoint(self)
+            yield _PostgresSavepoint(self)
         except Exception:
             del self.after_commit[told:]
             self.run(f"ROLLBACK TO SAVEPOINT {_SAVEPOINT}")
@@ -174,7 +174,7 @@ class AsyncpgTx(PostgresTx):
         return int(count) if count.isdecimal() else -1
 
 
-class SqlAlchemyTx(PostgresTx):
+class PostgresSqlAlchemyTx(PostgresTx):
     """A transaction on a SQLAlchemy connection, sync or (through ``run_sync``) async."""
 
     __slots__ = ("_by_number", "connection")

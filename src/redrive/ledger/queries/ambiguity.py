@@ -9,7 +9,7 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Final, NamedTuple, TypeVar
 
-from redrive.domain.effect import Ambiguity, Effect, Tried, Verdict, ambiguity_of, judge
+from redrive.domain.effect import Ambiguity, AttemptRecord, Effect, EffectVerdict, ambiguity_of, judge
 from redrive.domain.outcome import SUCCESS, Flag
 from redrive.ledger.records import AttemptView, DeadLetterView, DeliveryView, TimelineEntry
 from redrive.ledger.statements import sql
@@ -24,11 +24,11 @@ REPORTS: Final = (*(f"{when}_{kind}" for when in ("late", "evidence") for kind i
 _DERIVED: Final = ("effect", "ambiguous", "ambiguity", "last_status", "last_error", "last_location")
 
 
-class Judgement(NamedTuple):
+class EffectAssessment(NamedTuple):
     """A delivery's attempts (rows of ``tried``), and whether it took effect."""
 
     rows: list[Row]
-    verdict: Verdict
+    verdict: EffectVerdict
     ambiguity: Ambiguity | None
 
     @property
@@ -37,7 +37,7 @@ class Judgement(NamedTuple):
         return self.ambiguity not in (None, Ambiguity.IDEMPOTENT)
 
 
-def verdicts(tx: Tx, seqs: Sequence[int]) -> dict[int, Judgement]:
+def verdicts(tx: Tx, seqs: Sequence[int]) -> dict[int, EffectAssessment]:
     """Determine whether each delivery took effect, by seq."""
     wanted = (json.dumps(seqs),)
     tried = {seq: list(rows) for seq, rows in groupby(tx.rows(sql("tried"), wanted), itemgetter(0))}
@@ -49,14 +49,14 @@ def verdicts(tx: Tx, seqs: Sequence[int]) -> dict[int, Judgement]:
     for seq in seqs:
         rows = tried.get(seq, [])
         history = tuple(tuple(row[1:8]) for row in rows)
-        found[seq] = Judgement(rows, *classify(history, seq in reported, seq in imported))
+        found[seq] = EffectAssessment(rows, *classify(history, seq in reported, seq in imported))
     return found
 
 
-def _classify(history: Sequence[Row], reported: bool, imported: bool) -> tuple[Verdict, Ambiguity | None]:
-    attempts = [Tried._make(row) for row in history]
+def _classify(history: Sequence[Row], reported: bool, imported: bool) -> tuple[EffectVerdict, Ambiguity | None]:
+    attempts = [AttemptRecord._make(row) for row in history]
     verdict = judge(attempts, reported=reported, imported=imported).verdict
-    return verdict, ambiguity_of(attempts, imported=imported) if verdict is Verdict.IN_DOUBT else None
+    return verdict, ambiguity_of(attempts, imported=imported) if verdict is EffectVerdict.IN_DOUBT else None
 
 
 def judged(tx: Tx, found: Sequence[tuple[int, View]]) -> list[View]:
@@ -88,9 +88,11 @@ def _last_result(rows: Sequence[Row], generation: int, category: str | None) -> 
     return last[6], last[8], last[9]
 
 
-def as_tried(a: AttemptView) -> Tried:
+def as_tried(a: AttemptView) -> AttemptRecord:
     """Return the fields of an attempt that determine its effect."""
-    return Tried(a.generation, a.number, a.outcome, a.category, sum(Flag[word.upper()] for word in a.flags), a.status)
+    return AttemptRecord(
+        a.generation, a.number, a.outcome, a.category, sum(Flag[word.upper()] for word in a.flags), a.status
+    )
 
 
 def effect_of(attempts: Iterable[AttemptView], entries: Iterable[TimelineEntry]) -> Effect:

@@ -15,7 +15,7 @@ from sqlalchemy.sql.expression import UnaryExpression
 from sqlalchemy.sql.operators import custom_op
 
 from redrive.domain import identity
-from redrive.domain.delivery import DeadLetterState, Disposition, Hold
+from redrive.domain.delivery import DeadLetterState, Disposition, HoldReason
 from redrive.ledger.queries.filters import (
     Clause,
     DeliveryFilter,
@@ -60,7 +60,7 @@ _NO_MERGE: Final[sa.ColumnElement[int]] = sa.literal_column("0")
 
 
 @dataclass(frozen=True, slots=True)
-class _Wanted:
+class _SearchPlan:
     """The plan for a delivery search: the index or table to start from, and the WHERE clauses for each table."""
 
     start: Start
@@ -107,12 +107,12 @@ def oldest_seqs(tx: Tx, filters: DeliveryFilter, after: int, limit: int) -> list
     return [seq for (seq,) in tx.rows(*compiled(tx, search.with_only_columns(search.selected_columns[0]).limit(limit)))]
 
 
-def _statement(tx: Tx, wanted: _Wanted, limit: int) -> Select:
+def _statement(tx: Tx, wanted: _SearchPlan, limit: int) -> Select:
     made = _on_sqlite(wanted) if tx.dialect == "sqlite" else _on_postgres(tx, wanted)
     return made.limit(limit + 1)
 
 
-def _edge(tx: Tx, wanted: _Wanted, most: int) -> int | None:
+def _edge(tx: Tx, wanted: _SearchPlan, most: int) -> int | None:
     """Return the sequence number at which a newest-first search must stop to scan at most ``most`` deliveries.
 
     Returns None if no rows lie beyond it, or if the search is driven by an event or by unfinished or dead deliveries.
@@ -143,7 +143,7 @@ def view_columns(d: Any, s: Any, e: Any, policy: Any, name: Any) -> list[sa.Colu
     ]
 
 
-def _wanted(tx: Tx, filters: DeliveryFilter, before: int | None, preferred: Start | None = None) -> _Wanted | None:
+def _wanted(tx: Tx, filters: DeliveryFilter, before: int | None, preferred: Start | None = None) -> _SearchPlan | None:
     d, s = delivery.c, state.c
     states, events = equal(s, filters, ("generation",)), list[Clause]()
     if filters.status is not None:
@@ -159,11 +159,11 @@ def _wanted(tx: Tx, filters: DeliveryFilter, before: int | None, preferred: Star
     # Hide hold and disposition from the planner, so that their partial indexes do not replace the chosen access path.
     hold = unindexed(tx, s.hold)
     if filters.held is not None:
-        states.append(hold != int(Hold.NONE) if filters.held else hold == int(Hold.NONE))
+        states.append(hold != int(HoldReason.NONE) if filters.held else hold == int(HoldReason.NONE))
     if filters.hold is not None:
         states.append(hold == int(filters.hold))
     if filters.due_at is not None:
-        states += [s.available_at <= filters.due_at, hold == int(Hold.NONE)]
+        states += [s.available_at <= filters.due_at, hold == int(HoldReason.NONE)]
     if filters.held or filters.hold or filters.due_at is not None:
         dispositions &= {Disposition.WAITING}
     x = dead_letter.c
@@ -206,7 +206,7 @@ def _wanted(tx: Tx, filters: DeliveryFilter, before: int | None, preferred: Star
     deliveries += between(d.first_queued_at, *accepted)
     bounds = [b for b in (before, high) if b is not None]
     high = min(bounds) if bounds else None
-    return _Wanted(start, deliveries, states, events, filters.tenant, filters.destination, low, high)
+    return _SearchPlan(start, deliveries, states, events, filters.tenant, filters.destination, low, high)
 
 
 def _start(tx: Tx, filters: DeliveryFilter, dispositions: set[Disposition]) -> Start:
@@ -236,11 +236,11 @@ def unindexed(tx: Tx, column: sa.Column[Any]) -> sa.ColumnElement[Any]:
     return column + _ZERO
 
 
-def _within(key: sa.ColumnElement[Any], wanted: _Wanted) -> list[Clause]:
+def _within(key: sa.ColumnElement[Any], wanted: _SearchPlan) -> list[Clause]:
     return between(key, wanted.low, wanted.high)
 
 
-def _on_sqlite(wanted: _Wanted) -> Select:
+def _on_sqlite(wanted: _SearchPlan) -> Select:
     d, s = delivery.c, state.c
     root: sa.FromClause = sa.join(delivery, state, s.seq == d.seq)
     hint: tuple[sa.Table, str] | None = None
@@ -281,7 +281,7 @@ def beside(table: sa.Table, name: str, *clauses: Clause) -> Any:
     return sa.select(*table.c).where(*clauses).offset(_NO_MERGE).correlate_except(table).lateral(name)
 
 
-def _on_postgres(tx: Tx, wanted: _Wanted) -> Select:
+def _on_postgres(tx: Tx, wanted: _SearchPlan) -> Select:
     where: list[Clause] = []
     order: list[sa.ColumnElement[Any]]
     root: sa.FromClause
@@ -324,7 +324,7 @@ def _one(statement: Select, table: sa.Table) -> sa.ScalarSelect[Any]:
     return statement.correlate_except(table).scalar_subquery()
 
 
-def _live(tx: Tx, wanted: _Wanted) -> Any:
+def _live(tx: Tx, wanted: _SearchPlan) -> Any:
     """Select unfinished deliveries in seq order. ``seq + 0`` forces their partial index instead of the primary key."""
     place = state.c.seq + _ZERO
     clauses = [state.c.disposition <= _ONE, *wanted.states, *_within(place, wanted)]

@@ -12,20 +12,20 @@ from datetime import datetime
 from enum import Enum
 from typing import Any, Final
 
-from redrive.domain.delivery import Cause, DeadLetterState, Disposition, Hold
+from redrive.domain.delivery import DeadLetterCause, DeadLetterState, Disposition, HoldReason
 from redrive.domain.outcome import Category
 from redrive.domain.units import warn_of_unix_seconds
 from redrive.errors import InvalidInput
 from redrive.ledger.times import iso
 
 
-class Explicit(str):
+class ExplicitEmpty(str):
     """An empty string that was chosen deliberately, unlike the value of an unset variable."""
 
     __slots__ = ()
 
 
-NO_DESTINATION: Final[str] = Explicit()
+NO_DESTINATION: Final[str] = ExplicitEmpty()
 """Selects jobs without a destination, which the ledger stores as an empty string."""
 NOWHERE: Final = "-"
 """The spelling of :data:`NO_DESTINATION` in selections, options and requests."""
@@ -40,7 +40,7 @@ def refuse_empty(filters: Mapping[str, object]) -> None:
     """Raise :class:`InvalidInput` if a filter of a state-changing action is blank, or lists a blank value."""
     for name, given in filters.items():
         for value in given if isinstance(given, (list, tuple)) else (given,):
-            if isinstance(value, str) and not isinstance(value, Explicit) and not value.strip():
+            if isinstance(value, str) and not isinstance(value, ExplicitEmpty) and not value.strip():
                 hint = "check for an unset variable"
                 if name == "destination":
                     hint += f"; to select dead jobs without a destination, use {NOWHERE!r}"
@@ -79,7 +79,7 @@ class DeliveryFilter(_KeywordFilters):
     dispositions: Sequence[Disposition] | None = None
     held: bool | None = None
     """Whether the delivery is held, so that workers cannot claim it."""
-    hold: Hold | None = None
+    hold: HoldReason | None = None
     event_type: str | None = None
     event_key: str | None = None
     """The event's idempotency key. Also set ``tenant`` for an indexed lookup."""
@@ -106,7 +106,7 @@ class DeliveryFilter(_KeywordFilters):
 
 
 @dataclass(frozen=True, slots=True)
-class DeadFilter(_KeywordFilters):
+class DeadLetterFilter(_KeywordFilters):
     """Filters for a dead letter search. None matches any value. Timestamps are in microseconds UTC."""
 
     tenant: str | None = None
@@ -138,7 +138,7 @@ class DeadFilter(_KeywordFilters):
 
 @dataclass(frozen=True, slots=True)
 class Parameter:
-    """The public form of a field that :class:`DeliveryFilter` and :class:`DeadFilter` share."""
+    """The public form of a field that :class:`DeliveryFilter` and :class:`DeadLetterFilter` share."""
 
     name: str
     """Name in the API and, with hyphens, in the CLI."""
@@ -161,9 +161,9 @@ class Parameter:
         """Name of the CLI option."""
         return f"--{self.name.replace('_', '-')}"
 
-    def describe(self, of: type[DeliveryFilter | DeadFilter]) -> str:
+    def describe(self, of: type[DeliveryFilter | DeadLetterFilter]) -> str:
         """Return the help text for a search of deliveries or of dead letters."""
-        text = self.help.format(time="dead-lettered" if of is DeadFilter else "accepted")
+        text = self.help.format(time="dead-lettered" if of is DeadLetterFilter else "accepted")
         return f"{text}: a timestamp, or an age such as 2h" if self.kind is datetime else text
 
     def encode(self, value: Any) -> Any:
@@ -191,7 +191,9 @@ PARAMETERS: Final = (
     Parameter("error", "Exception class", "Filter by the last exception class, such as KeyError; - selects none"),
     Parameter("location", "Location", "Filter by the last exception's FILE or FILE:LINE; - selects none"),
     Parameter("status", "HTTP status", "Filter by the last HTTP status, such as 404", int, maximum=999),
-    Parameter("cause", "Cause", f"Filter by the reason for dead-lettering: {', '.join(Cause)}", Cause),
+    Parameter(
+        "cause", "Cause", f"Filter by the reason for dead-lettering: {', '.join(DeadLetterCause)}", DeadLetterCause
+    ),
     Parameter("ambiguous", "Outcome", "Filter by whether an attempt may have taken effect without confirmation", bool),
     Parameter(
         "response_lost", "Response lost", "Filter by whether an attempt's result was lost, as in a timeout", bool

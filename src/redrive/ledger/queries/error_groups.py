@@ -5,7 +5,7 @@ from __future__ import annotations
 import sqlalchemy as sa
 
 from redrive.domain.identity import to_text
-from redrive.ledger.queries.filters import ERROR, DeadFilter, latest
+from redrive.ledger.queries.filters import ERROR, DeadLetterFilter, latest
 from redrive.ledger.queries.schema import attempt, compiled, dead_letter, delivery
 from redrive.ledger.queries.search import select_dead
 from redrive.ledger.records import ErrorGroup
@@ -13,7 +13,7 @@ from redrive.ledger.statements import steady
 from redrive.ledger.tx import Tx
 
 
-def error_groups(tx: Tx, filters: DeadFilter, most: int | None = None) -> list[ErrorGroup]:
+def error_groups(tx: Tx, filters: DeadLetterFilter, most: int | None = None) -> list[ErrorGroup]:
     """Group the matching dead letters, or only the newest ``most`` of them, largest group first."""
     steady(tx)
     x = dead_letter.c

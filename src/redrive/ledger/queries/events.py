@@ -19,7 +19,7 @@ _CORRECTION: Final = "redrive/corrected/"
 """Key prefix of a corrected event, which is meant for one destination only."""
 
 
-class FoundEvent(NamedTuple):
+class MatchingEvent(NamedTuple):
     """An event that matches a backfill's filters."""
 
     id: str
@@ -30,7 +30,7 @@ class FoundEvent(NamedTuple):
     """Whether the destination has a delivery of the event that is not cancelled, or had one that was purged."""
 
 
-def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> Iterator[FoundEvent]:
+def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> Iterator[MatchingEvent]:
     """Yield a tenant's events that match the filters for type, key and time, newest first."""
     e, d = event.c, delivery.c
     disposition = sa.select(state.c.disposition).where(state.c.seq == d.seq).correlate(delivery).scalar_subquery()
@@ -55,5 +55,5 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
         purged = {bytes(raw) for raw, purged_at in tx.rows(*compiled(tx, known)) if purged_at is not None}
         for delivery_id, (_, raw, event_type, accepted_at, purged_at, count) in zip(ids, rows, strict=True):
             was_sent = count > 0 or delivery_id in purged
-            yield FoundEvent(to_text("evt", bytes(raw)), event_type, accepted_at, purged_at is not None, was_sent)
+            yield MatchingEvent(to_text("evt", bytes(raw)), event_type, accepted_at, purged_at is not None, was_sent)
         high = rows[-1][0]

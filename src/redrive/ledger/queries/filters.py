@@ -12,7 +12,7 @@ from redrive.domain.outcome import SUCCESS, Category, Flag, OutcomeKind
 from redrive.ledger.queries import schema
 from redrive.ledger.queries.ambiguity import IMPORTED, REPORTS
 from redrive.ledger.queries.criteria import AuditFilter as AuditFilter
-from redrive.ledger.queries.criteria import DeadFilter as DeadFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter as DeadLetterFilter
 from redrive.ledger.queries.criteria import DeliveryFilter as DeliveryFilter
 from redrive.ledger.queries.schema import attempt, compiled, transition
 from redrive.ledger.records import ABSENT
@@ -38,7 +38,7 @@ def equal(columns: Any, filters: object, names: Sequence[str]) -> list[Clause]:
     return [columns[name] == value for name, value in values if value is not None]
 
 
-def of_types(tx: Tx, event_type: sa.ColumnElement[Any], filters: DeadFilter | DeliveryFilter) -> list[Clause]:
+def of_types(tx: Tx, event_type: sa.ColumnElement[Any], filters: DeadLetterFilter | DeliveryFilter) -> list[Clause]:
     """Return the clauses for event type filters. Both databases match patterns with ``filter_matches``."""
     clauses: list[Clause] = [] if filters.event_type is None else [event_type == filters.event_type]
     if filters.event_types is not None:
@@ -49,7 +49,7 @@ def of_types(tx: Tx, event_type: sa.ColumnElement[Any], filters: DeadFilter | De
 
 
 def in_doubt(seq: sa.ColumnElement[Any], *, lost_only: bool = False) -> sa.ColumnElement[bool]:
-    """Build a condition that a delivery's outcome is ambiguous. Mirrors ``Judgement.ambiguous``.
+    """Build a condition that a delivery's outcome is ambiguous. Mirrors ``EffectAssessment.ambiguous``.
 
     With ``lost_only``, match only ``Ambiguity.NO_RESPONSE``.
     """
@@ -149,7 +149,7 @@ def latest(value: sa.ColumnElement[Any], owner: Any) -> sa.ScalarSelect[Any]:
     return attempts.order_by(a.fence.desc()).limit(1).correlate_except(attempt).scalar_subquery()
 
 
-def failed_with(owner: Any, filters: DeadFilter | DeliveryFilter) -> list[Clause]:
+def failed_with(owner: Any, filters: DeadLetterFilter | DeliveryFilter) -> list[Clause]:
     """Return the clauses for ``error``, ``location`` and ``response_lost``. See :func:`latest` for ``owner``."""
     clauses: list[Clause] = []
     if filters.response_lost is not None:

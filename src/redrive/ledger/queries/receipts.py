@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
 from redrive.domain.delivery import Disposition
-from redrive.domain.effect import Verdict
+from redrive.domain.effect import EffectVerdict
 from redrive.domain.identity import from_text, webhook_delivery_id
 from redrive.ledger.queries import ambiguity
 from redrive.ledger.statements import sql
@@ -47,23 +47,27 @@ class _Sibling(NamedTuple):
     earlier_urls: list[tuple[int, bool]]
     """When each earlier URL was replaced and whether it was on the receiver's server, oldest first."""
 
-    def verdict(self, tx: Tx, seq: int, disposition: int, attempted_at: int | None) -> Verdict:
+    def verdict(self, tx: Tx, seq: int, disposition: int, attempted_at: int | None) -> EffectVerdict:
         """Return whether one of this destination's deliveries reached the receiver, or is going to."""
         if disposition in _PENDING and self.has_same_url and not self.row.removed:
-            return Verdict.APPLIED
+            return EffectVerdict.APPLIED
         effect = _effect(tx, seq, disposition)
         for replaced_at, had_same_server in self.earlier_urls:
             if attempted_at is not None and attempted_at < replaced_at:
                 # The audit log omits the path and query of earlier URLs, because they may contain a token.
-                return Verdict.IN_DOUBT if had_same_server and effect is not Verdict.NONE else Verdict.NONE
-        return effect if self.has_same_url else Verdict.NONE
+                return (
+                    EffectVerdict.IN_DOUBT
+                    if had_same_server and effect is not EffectVerdict.NONE
+                    else EffectVerdict.NONE
+                )
+        return effect if self.has_same_url else EffectVerdict.NONE
 
 
-def _effect(tx: Tx, seq: int, disposition: int) -> Verdict:
+def _effect(tx: Tx, seq: int, disposition: int) -> EffectVerdict:
     if disposition in _SUCCESSFUL:
-        return Verdict.APPLIED
+        return EffectVerdict.APPLIED
     if disposition == Disposition.LEASED:
-        return Verdict.IN_DOUBT
+        return EffectVerdict.IN_DOUBT
     return ambiguity.verdicts(tx, [seq])[seq].verdict
 
 
@@ -86,12 +90,15 @@ class Receipts:
             sibling for sibling in siblings if sibling.has_same_url or any(same for _, same in sibling.earlier_urls)
         ]
 
-    def verdict(self, event: str) -> Verdict:
+    def verdict(self, event: str) -> EffectVerdict:
         """Return whether the receiver got the event with this ``evt_`` ID. A pending delivery counts as received."""
-        event_id, verdicts = from_text("evt", event), set[Verdict]()
+        event_id, verdicts = from_text("evt", event), set[EffectVerdict]()
         for sibling in self._siblings:
             tenant, destination_id = sibling.row.tenant, sibling.row.destination_id
             published = webhook_delivery_id(tenant, event_id, destination_id)
             deliveries = self._tx.rows(sql("resend_receipts"), (event_id, destination_id, published))
             verdicts.update(sibling.verdict(self._tx, *delivery) for delivery in deliveries)
-        return next((verdict for verdict in (Verdict.APPLIED, Verdict.IN_DOUBT) if verdict in verdicts), Verdict.NONE)
+        return next(
+            (verdict for verdict in (EffectVerdict.APPLIED, EffectVerdict.IN_DOUBT) if verdict in verdicts),
+            EffectVerdict.NONE,
+        )

@@ -22,7 +22,7 @@ from redrive.ledger.queries.filters import (
     HIGHEST,
     AuditFilter,
     Clause,
-    DeadFilter,
+    DeadLetterFilter,
     DeliveryFilter,
     Select,
     between,
@@ -50,14 +50,14 @@ from redrive.ledger.queries.schema import (
     redrive,
 )
 from redrive.ledger.queries.timeline import missing
-from redrive.ledger.records import Count, DeadCount, DeadLetterView, DeliveryView
+from redrive.ledger.records import Count, DeadLetterCount, DeadLetterView, DeliveryView
 from redrive.ledger.statements import sql, steady
 from redrive.ledger.tables.audit import AuditEntry
 from redrive.ledger.tx import Tx
 
 __all__ = [
     "AuditFilter",
-    "DeadFilter",
+    "DeadLetterFilter",
     "DeliveryFilter",
     "Page",
     "audit_statement",
@@ -113,7 +113,7 @@ def glance_deliveries(tx: Tx, filters: DeliveryFilter, after: str | None, limit:
     return Page(items, to_text("dlv", bytes(tx.rows(*compiled(tx, edge))[0][0])))
 
 
-def glance_dead(tx: Tx, filters: DeadFilter, after: str | None, limit: int, most: int) -> Page[DeadLetterView]:
+def glance_dead(tx: Tx, filters: DeadLetterFilter, after: str | None, limit: int, most: int) -> Page[DeadLetterView]:
     """Search only the next ``most`` dead letters. ``Page.next`` can be set even if the page is short or empty."""
     steady(tx)
     x, before = dead_letter.c, _letter(tx, after)
@@ -139,7 +139,7 @@ def _lowest(tx: Tx, before: int | None, most: int) -> int | None:
     return found[0][0] if len(found) == 2 else None
 
 
-def glance_count(tx: Tx, filters: DeadFilter, most: int) -> Count:
+def glance_count(tx: Tx, filters: DeadLetterFilter, most: int) -> Count:
     """Count matching dead letters up to ``most``. Filters that read attempts check only the newest ``most`` matches."""
     steady(tx)
     chosen = replace(filters, ambiguous=None, response_lost=None, error=None, location=None)
@@ -153,14 +153,16 @@ def glance_count(tx: Tx, filters: DeadFilter, most: int) -> Count:
     return Count(int(matches or 0), count > most)
 
 
-def search_dead(tx: Tx, filters: DeadFilter, after: str | int | None = None, limit: int = 50) -> Page[DeadLetterView]:
+def search_dead(
+    tx: Tx, filters: DeadLetterFilter, after: str | int | None = None, limit: int = 50
+) -> Page[DeadLetterView]:
     """Return a page of matching dead letters, newest first. Paginates like :func:`search_deliveries`."""
     found, following = numbered_dead(tx, filters, after, limit)
     return Page([letter for _, letter in found], following)
 
 
 def numbered_dead(
-    tx: Tx, filters: DeadFilter, after: str | int | None, limit: int
+    tx: Tx, filters: DeadLetterFilter, after: str | int | None, limit: int
 ) -> tuple[list[tuple[int, DeadLetterView]], str | None]:
     """Return a page of (delivery seq, dead letter) pairs and the cursor for the next page."""
     steady(tx)
@@ -171,14 +173,14 @@ def numbered_dead(
     return list(zip(seqs, letters, strict=True)), following
 
 
-def count_dead(tx: Tx, filters: DeadFilter, *, applied: bool = False) -> list[DeadCount]:
+def count_dead(tx: Tx, filters: DeadLetterFilter, *, applied: bool = False) -> list[DeadLetterCount]:
     """Count matching dead letters by destination, cause and category, largest group first.
 
     With ``applied``, count only those that are known to have taken effect.
     """
     steady(tx)
     rows = tx.rows(*compiled(tx, count_statement(tx, filters, applied=applied)))
-    counts = [DeadCount(*row) for row in rows]
+    counts = [DeadLetterCount(*row) for row in rows]
     return sorted(counts, key=lambda c: (-c.count, c.destination, c.cause, c.category))
 
 
@@ -263,7 +265,7 @@ def _invalid_cursor() -> InvalidInput:
 # --- dead letters -------------------------------------------------------------------------------------
 
 
-def _dead_clauses(tx: Tx, filters: DeadFilter, *, counted: bool = False) -> list[Clause]:
+def _dead_clauses(tx: Tx, filters: DeadLetterFilter, *, counted: bool = False) -> list[Clause]:
     """Build the predicate shared by dead letter lists and counts."""
     c = dead_letter.c
     clauses = equal(c, filters, ("tenant", "scope", "destination", "handler", "cause", "category", "generation"))
@@ -296,7 +298,7 @@ def _dead_clauses(tx: Tx, filters: DeadFilter, *, counted: bool = False) -> list
     return clauses + between(key, *keys)
 
 
-def _attempt_clauses(letter: Any, filters: DeadFilter) -> list[Clause]:
+def _attempt_clauses(letter: Any, filters: DeadLetterFilter) -> list[Clause]:
     """Build the conditions that need a lookup of each dead letter's attempts."""
     clauses = failed_with(letter, filters)
     if filters.ambiguous is not None:
@@ -351,7 +353,7 @@ def known_seqs(tx: Tx, deliveries: Sequence[str]) -> dict[str, int | None]:
     return {text: by_id.get(raw) for raw, text in named.items()}
 
 
-def _with_event(tx: Tx, filters: DeadFilter) -> tuple[sa.FromClause, Any, Any]:
+def _with_event(tx: Tx, filters: DeadLetterFilter) -> tuple[sa.FromClause, Any, Any]:
     """Join dead letters to their deliveries and events. Return the join, the delivery columns and the event columns."""
     wanted = of_types(tx, event.c.event_type, filters)
     if tx.dialect == "sqlite":
@@ -364,18 +366,18 @@ def _with_event(tx: Tx, filters: DeadFilter) -> tuple[sa.FromClause, Any, Any]:
     return joined, d.c, e.c
 
 
-def _root(tx: Tx, filters: DeadFilter) -> sa.FromClause:
+def _root(tx: Tx, filters: DeadLetterFilter) -> sa.FromClause:
     """Return the FROM clause for dead letters, joining events only if a filter needs them."""
     of_any = filters.event_type is None and filters.event_types is None
     return dead_letter if of_any else _with_event(tx, filters)[0]
 
 
-def select_dead(tx: Tx, filters: DeadFilter, *columns: sa.ColumnElement[Any]) -> Select:
+def select_dead(tx: Tx, filters: DeadLetterFilter, *columns: sa.ColumnElement[Any]) -> Select:
     """Build an unordered query for columns of the matching dead letters."""
     return sa.select(*columns).select_from(_root(tx, filters)).where(*_dead_clauses(tx, filters))
 
 
-def dead_statement(tx: Tx, filters: DeadFilter, before: int | None, limit: int) -> Select:
+def dead_statement(tx: Tx, filters: DeadLetterFilter, before: int | None, limit: int) -> Select:
     """Build the dead letter search query."""
     x = dead_letter.c
     root, d, e = _with_event(tx, filters)
@@ -397,7 +399,7 @@ def dead_statement(tx: Tx, filters: DeadFilter, before: int | None, limit: int) 
     return statement.order_by(*(one.desc() for one in order)).limit(limit + 1)
 
 
-def count_statement(tx: Tx, filters: DeadFilter, *, applied: bool = False) -> Select:
+def count_statement(tx: Tx, filters: DeadLetterFilter, *, applied: bool = False) -> Select:
     """Build the dead letter count query. Open dead letters can be grouped with an index-only scan."""
     c = dead_letter.c
     root = _root(tx, filters)

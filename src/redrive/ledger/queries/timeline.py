@@ -10,11 +10,11 @@ from collections import Counter
 from typing import Any, Final
 
 from redrive.domain.delivery import Disposition
-from redrive.domain.effect import Ambiguity, Verdict
+from redrive.domain.effect import Ambiguity, EffectVerdict
 from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.identity import from_text, to_text
 from redrive.domain.outcome import Category
-from redrive.domain.pending import REPLACES, Mode
+from redrive.domain.pending import REPLACES, MergeMode
 from redrive.errors import NotFound
 from redrive.ledger.limits import pauses
 from redrive.ledger.limits.admission import OVER_CEILING
@@ -130,7 +130,7 @@ class _Timeline:
             self._attempt(attempt)
         self._open()
         deferred = self._deferral_counts()
-        debounced = [row[0] for row in self.transitions if (row[2], row[7]) == ("rescheduled", Mode.DEBOUNCE)]
+        debounced = [row[0] for row in self.transitions if (row[2], row[7]) == ("rescheduled", MergeMode.DEBOUNCE)]
         counts, superseded = deferred | dict.fromkeys(debounced[-1:], len(debounced)), set(debounced[:-1])
         for row in self.transitions:
             if row[0] not in superseded:
@@ -405,7 +405,7 @@ class _Timeline:
     def _dead(self, row: Row) -> None:
         number, generation, state, cause, category, count, died_at, _ = row
         known = effect_of([a for a in self.attempts if a.generation <= generation], ())
-        ambiguous = known.verdict is Verdict.IN_DOUBT or any(entry[2] == IMPORTED for entry in self.transitions)
+        ambiguous = known.verdict is EffectVerdict.IN_DOUBT or any(entry[2] == IMPORTED for entry in self.transitions)
         ambiguous &= self.view.ambiguity != Ambiguity.IDEMPOTENT
         unsure = "; it may still have taken effect" if ambiguous else ""
         gone = category == Category.GONE and bool(self.tx.rows(sql("destination_gone"), (self.view.destination,))[0][0])

@@ -7,7 +7,7 @@ from itertools import chain
 from typing import NamedTuple
 
 from redrive.domain import identity
-from redrive.domain.delivery import NewDelivery, Refusal
+from redrive.domain.delivery import DepthLimitRejection, NewDelivery
 from redrive.domain.gates import Gate, GateKind, WhenFull
 from redrive.errors import TooMuchWaiting
 from redrive.ledger.limits import admission
@@ -24,7 +24,7 @@ class _Queue(NamedTuple):
     tenant: str = ""
 
 
-def admit(tx: Tx, now: int, made: Iterable[tuple[NewDelivery, int]]) -> Refusal | None:
+def admit(tx: Tx, now: int, made: Iterable[tuple[NewDelivery, int]]) -> DepthLimitRejection | None:
     """Check one call's new ``(delivery, seq)`` pairs against the queue depth limits.
 
     Return a refusal if a limit rejects the call. The caller must then roll back and call :func:`count_refused`.
@@ -100,7 +100,7 @@ def _waiting(tx: Tx, line: _Queue, item: NewDelivery, most: int) -> int:
     return found
 
 
-def _refused(tx: Tx, now: int, line: _Queue, ceiling: int, waiting: int, needed: int) -> Refusal:
+def _refused(tx: Tx, now: int, line: _Queue, ceiling: int, waiting: int, needed: int) -> DepthLimitRejection:
     gate = line.gate
     destination = gate.name if gate.kind is GateKind.DESTINATION else ""
     closed = tx.rows(sql("closed_until"), (now, line.handler, destination, line.tenant))[0][0]

@@ -25,7 +25,7 @@ from redrive.ledger.sqlite.connect import translate
 from redrive.ledger.sqlite.enqueue import tick
 from redrive.ledger.sqlite.inherited import check_begun_here
 from redrive.ledger.sqlite.statements import sql
-from redrive.ledger.sqlite.tx import CursorTx, SqlAlchemyTx, Tx
+from redrive.ledger.sqlite.tx import CursorTx, SqliteSqlAlchemyTx, Tx
 
 T = TypeVar("T")
 _SYNC: Final = ("exec_driver_sql", "get_bind", "vendor")
@@ -68,7 +68,7 @@ async def run_in_async(
     raise not_async() if known else _not_a_connection(connection)
 
 
-def _sync_tx(connection: Any, path: Path) -> CursorTx | SqlAlchemyTx:
+def _sync_tx(connection: Any, path: Path) -> CursorTx | SqliteSqlAlchemyTx:
     connection = session_of(connection)
     kinds = kinds_of(connection)
     if "sqlite3.Connection" in kinds:
@@ -82,7 +82,7 @@ def _sync_tx(connection: Any, path: Path) -> CursorTx | SqlAlchemyTx:
             raise _not_a_connection(connection)
         if connection.dialect.name != "sqlite":
             raise _another_database(path)
-        return SqlAlchemyTx(connection)
+        return SqliteSqlAlchemyTx(connection)
     if is_of("django", kinds) and hasattr(connection, "vendor"):
         if not check_django(connection, "sqlite"):
             raise _another_database(path)
@@ -102,7 +102,7 @@ def _check_file(tx: Tx, path: Path) -> None:
         raise _another_database(path)
 
 
-def _check_open(tx: CursorTx | SqlAlchemyTx) -> None:
+def _check_open(tx: CursorTx | SqliteSqlAlchemyTx) -> None:
     """Require an open transaction.
 
     Call this after the first statement, because SQLAlchemy begins transactions lazily. It queries the driver, because

@@ -14,11 +14,11 @@ from urllib.parse import quote
 
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.policy import Policy
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.errors import RedriveError
 from redrive.ledger import checks
-from redrive.ledger.base import Accept
-from redrive.ledger.checks import Finding
+from redrive.ledger.base import EnqueueRequest
+from redrive.ledger.checks import CheckResult
 from redrive.ledger.sqlite import migrate
 from redrive.ledger.sqlite.clock import LedgerClock, wall_us
 from redrive.ledger.sqlite.connect import connect, identify, path_of, translated, wal_defect
@@ -26,7 +26,7 @@ from redrive.ledger.sqlite.ledger import SqliteLedger, create
 from redrive.ledger.sqlite.statements import sql
 
 
-def look(url: str, environment: str) -> Iterator[Finding]:
+def look(url: str, environment: str) -> Iterator[CheckResult]:
     """Run all checks. Raise if the file cannot be opened or belongs to another environment."""
     path = path_of(url)
     with closing(connect(path, read_only=not os.access(path, os.W_OK))) as conn:
@@ -57,7 +57,7 @@ def look(url: str, environment: str) -> Iterator[Finding]:
             yield checks.clock(min(0, wall_us() - stored), 0, "ledger time")
 
 
-def _alembic(conn: sqlite3.Connection, path: Path) -> Iterator[Finding]:
+def _alembic(conn: sqlite3.Connection, path: Path) -> Iterator[CheckResult]:
     """Warn if Alembic manages the ledger's file, because its autogenerate drops the tables that it does not know."""
     with translated(path):
         objects = conn.execute(sql("schema_names")).fetchall()
@@ -66,7 +66,7 @@ def _alembic(conn: sqlite3.Connection, path: Path) -> Iterator[Finding]:
         yield checks.warning("alembic", "manages this file, and by default drops the ledger's tables", advice)
 
 
-def _claim() -> Finding:
+def _claim() -> CheckResult:
     """Check that claims work with this SQLite library, using a temporary ledger."""
     advice = f"workers cannot run on SQLite {sqlite3.sqlite_version}: upgrade redrive or use another Python build"
     try:
@@ -87,13 +87,13 @@ async def _claims_test_job(url: str) -> bool:
     routes = [(job.handler, job.envelope_version)]
     create(url, "check", LedgerClock())
     with closing(SqliteLedger(url, "check", LedgerClock())) as ledger:
-        await ledger.take_async(Accept("check", "check", [job]), {})
+        await ledger.take_async(EnqueueRequest("check", "check", [job]), {})
         worker = await ledger.register_worker("check", routes)
-        claimed = await ledger.claim(worker, routes, Wants(1), lease_us=60_000_000)
+        claimed = await ledger.claim(worker, routes, LaneDemand(1), lease_us=60_000_000)
     return [lease.payload for lease in claimed.leases] == [job.payload]
 
 
-def _writable(conn: sqlite3.Connection, path: Path) -> Finding:
+def _writable(conn: sqlite3.Connection, path: Path) -> CheckResult:
     with translated(path):
         if ("trigger", "redrive_retired") in conn.execute(sql("schema_names")).fetchall():
             return checks.failed("writable", "no, it was copied to PostgreSQL", "use the PostgreSQL URL")

@@ -9,11 +9,11 @@ from functools import partial
 from itertools import chain
 from typing import Final
 
-from redrive.domain.delivery import AFTER_SUCCESS, Closed, Closing
-from redrive.domain.metrics import Counted
+from redrive.domain.delivery import AFTER_SUCCESS, AttemptCompletion, CompletionStatus
+from redrive.domain.metrics import WorkerCounter
 from redrive.domain.outcome import SUCCESS, Flag
 from redrive.ledger.lifecycle.close import close_one, store_results
-from redrive.ledger.lifecycle.failure_batches import Failure, Verdict, batches, report_dead_letters
+from redrive.ledger.lifecycle.failure_batches import Failure, FailureBatchKey, batches, report_dead_letters
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
 
@@ -23,22 +23,22 @@ _Claims = defaultdict[int, dict[int, int]]
 """Packed fencing tokens and durations, by start time and ``seq``."""
 
 
-def close(tx: RawTx, now: int, worker: int, closings: Sequence[Closing]) -> list[Closed]:
+def close(tx: RawTx, now: int, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
     """Record attempt outcomes, and return their results in input order."""
     done: set[int] = set()
     successes = [c for c in closings if c.outcome.kind in SUCCESS and c.outcome.excerpt is None]
     if successes and _close_successes(tx, now, successes):
         store_results(tx, successes)
         if len(successes) == len(closings):
-            return [Closed.APPLIED] * len(closings)
+            return [CompletionStatus.APPLIED] * len(closings)
         done.update(map(id, successes))
     for verdict, failures in batches(closings).items():
         if _close_failures(tx, now, verdict, failures):
             done.update(id(c) for c, _ in failures)
-    return [Closed.APPLIED if id(c) in done else close_one(tx, now, worker, c) for c in closings]
+    return [CompletionStatus.APPLIED if id(c) in done else close_one(tx, now, worker, c) for c in closings]
 
 
-def _close_failures(tx: RawTx, now: int, verdict: Verdict, failures: Sequence[Failure]) -> bool:
+def _close_failures(tx: RawTx, now: int, verdict: FailureBatchKey, failures: Sequence[Failure]) -> bool:
     """Record one batch of failures. Write nothing and return False if any fails the statement's checks."""
     *attempt_columns, ambiguous, cause, policy_version = verdict
     rows = {
@@ -60,12 +60,12 @@ def _close_failures(tx: RawTx, now: int, verdict: Verdict, failures: Sequence[Fa
     tx.run(sql("failure_states"), (seqs, cause is None, verdict.category, ambiguous))
     if cause:
         tx.run(sql("failure_dead_letters"), (seqs, now, cause, policy_version))
-        tx.run(sql("work_counter_add"), (json.dumps([[Counted.DEATHS, "", "", "", len(rows)]]), 0, now))
+        tx.run(sql("work_counter_add"), (json.dumps([[WorkerCounter.DEATHS, "", "", "", len(rows)]]), 0, now))
         tx.after_commit.append(partial(report_dead_letters, [c for c, _ in failures], cause, now))
     return True
 
 
-def _close_successes(tx: RawTx, now: int, closings: Sequence[Closing]) -> bool:
+def _close_successes(tx: RawTx, now: int, closings: Sequence[AttemptCompletion]) -> bool:
     """Record successes in bulk. Write nothing and return False if any is late, duplicated or for another lease.
 
     Each kind of success needs two statements regardless of batch size. The attempt row is built from the state row,

@@ -14,14 +14,14 @@ from typing import Any
 from redrive.domain import identity
 from redrive.domain.delivery import (
     REPEATS_LISTED,
-    Decided,
+    AcceptResult,
     Disposition,
-    Enqueued,
-    Matched,
+    EnqueueResult,
+    EventToInsert,
+    MatchedJob,
     NewDelivery,
-    NewEvent,
-    Published,
-    Stage,
+    PublishResult,
+    QueueStage,
 )
 from redrive.domain.metrics import REPEAT
 from redrive.domain.policy import Policy
@@ -67,7 +67,7 @@ def accept(
     path: str,
     producer: str,
     event_seqs: Sequence[int] | None = None,
-) -> list[Enqueued]:
+) -> list[EnqueueResult]:
     """Insert deliveries and return one result per item, in order. Duplicates and conflicts are results, not errors.
 
     ``path`` and ``producer`` identify the caller in the record of duplicates. ``event_seqs`` gives the event that
@@ -78,7 +78,7 @@ def accept(
     first = tx.rows(sql("identity_next"))[0][0]
     rows = [(first + n, item.delivery_id, item.payload_hash, now) for n, item in enumerate(items)]
     seqs = _insert_new(tx, sql("identity_insert"), sql("identity_find"), rows)
-    results: list[Enqueued] = []
+    results: list[EnqueueResult] = []
     facts: list[Params] = []
     states: list[Params] = []
     policies: dict[int, str] = {}
@@ -126,10 +126,10 @@ def accept(
                 deadline,
                 due,
                 _share(item.tenant),
-                int(Stage.ASLEEP if due > now else Stage.IN_LINE),
+                int(QueueStage.ASLEEP if due > now else QueueStage.IN_LINE),
             )
         )
-        results.append(Enqueued(seq, item.delivery_id, Decided.CREATED))
+        results.append(EnqueueResult(seq, item.delivery_id, AcceptResult.CREATED))
     for version, spec in policies.items():
         tx.run(sql("policy_insert"), (version, spec))
     if facts:
@@ -138,31 +138,31 @@ def accept(
     return results
 
 
-def _found(tx: Tx, now: int, item: NewDelivery, first: int, *, path: str, producer: str) -> Enqueued:
+def _found(tx: Tx, now: int, item: NewDelivery, first: int, *, path: str, producer: str) -> EnqueueResult:
     """Record a repeated ID. Seqs from ``first`` on belong to the current batch, whose rows are not yet inserted."""
     seq, known_hash = tx.rows(sql("identity_find"), (item.delivery_id,))[0]
     result = _repeat(tx, now, seq, item.delivery_id, same=known_hash == item.payload_hash, path=path, producer=producer)
     state = [(Disposition.WAITING,)] if seq >= first else tx.rows(sql("stands"), (seq,))
-    return Matched.of(result, state=state[0][0] if state else None)
+    return MatchedJob.of(result, state=state[0][0] if state else None)
 
 
-def _repeat(tx: Tx, now: int, seq: int, delivery_id: bytes, *, same: bool, path: str, producer: str) -> Enqueued:
-    decided = Decided.DUPLICATE if same else Decided.CONFLICT
+def _repeat(tx: Tx, now: int, seq: int, delivery_id: bytes, *, same: bool, path: str, producer: str) -> EnqueueResult:
+    decided = AcceptResult.DUPLICATE if same else AcceptResult.CONFLICT
     total = tx.rows(sql("repeat_count"), (seq, int(same), int(not same)))[0][0]
     if total <= REPEATS_LISTED:
         tx.run(sql("repeat_insert"), (seq, total, now, decided.value, path, producer))
     count_rejections(tx, {f"{REPEAT}{decided}": 1})
-    return Enqueued(seq, delivery_id, decided)
+    return EnqueueResult(seq, delivery_id, decided)
 
 
 def accept_events(
     tx: Tx,
     now: int,
-    events: Sequence[tuple[NewEvent, Sequence[NewDelivery]]],
+    events: Sequence[tuple[EventToInsert, Sequence[NewDelivery]]],
     *,
     path: str,
     producer: str,
-) -> list[Published]:
+) -> list[PublishResult]:
     """Insert events and their deliveries. A duplicate event returns the deliveries of its first publish."""
     seqs = _accept_event_rows(tx, now, events)
     deliveries: list[NewDelivery] = []
@@ -173,14 +173,16 @@ def accept_events(
             event_seqs += [seq] * len(fan_out)
     made = iter(accept(tx, now, deliveries, path=path, producer=producer, event_seqs=event_seqs))
     return [
-        Published(event.event_id, Decided.CREATED, tuple(next(made) for _ in fan_out))
+        PublishResult(event.event_id, AcceptResult.CREATED, tuple(next(made) for _ in fan_out))
         if seq is not None
         else _published(tx, now, event, path=path, producer=producer)
         for (event, fan_out), seq in zip(events, seqs, strict=True)
     ]
 
 
-def _accept_event_rows(tx: Tx, now: int, events: Sequence[tuple[NewEvent, Sequence[NewDelivery]]]) -> list[int | None]:
+def _accept_event_rows(
+    tx: Tx, now: int, events: Sequence[tuple[EventToInsert, Sequence[NewDelivery]]]
+) -> list[int | None]:
     """Insert events and return each one's seq, or None if it already exists."""
     first = tx.rows(sql("event_next"))[0][0]
     rows = [
@@ -226,7 +228,7 @@ def _may_fail(tx: Tx, known: str, ids: Sequence[bytes]) -> bool:
     )
 
 
-def _published(tx: Tx, now: int, event: NewEvent, *, path: str, producer: str) -> Published:
+def _published(tx: Tx, now: int, event: EventToInsert, *, path: str, producer: str) -> PublishResult:
     """Record a duplicate or conflicting publish and return the existing event's deliveries."""
     event_seq, event_type, known_hash = tx.rows(sql("event_find"), (event.event_id,))[0]
     same = known_hash == event.payload_hash and event_type == event.event_type
@@ -236,10 +238,10 @@ def _published(tx: Tx, now: int, event: NewEvent, *, path: str, producer: str) -
     ]
     if not same and not repeats:
         count_unlisted_conflicts(tx, 1)
-    return Published(event.event_id, Decided.DUPLICATE if same else Decided.CONFLICT, tuple(repeats))
+    return PublishResult(event.event_id, AcceptResult.DUPLICATE if same else AcceptResult.CONFLICT, tuple(repeats))
 
 
-def accept_all(tx: Tx, now: int, items: Sequence[NewDelivery], *, path: str, producer: str) -> list[Enqueued]:
+def accept_all(tx: Tx, now: int, items: Sequence[NewDelivery], *, path: str, producer: str) -> list[EnqueueResult]:
     """Insert all deliveries, or none if one conflicts or a queue depth limit rejects the call.
 
     Conflicts are still recorded and returned, and a rejection is counted.
@@ -248,28 +250,30 @@ def accept_all(tx: Tx, now: int, items: Sequence[NewDelivery], *, path: str, pro
     if undoable:
         tx.run("SAVEPOINT redrive_accept")
     results = accept(tx, now, items, path=path, producer=producer)
-    if any(result.decided is Decided.CONFLICT for result in results):
+    if any(result.decided is AcceptResult.CONFLICT for result in results):
         tx.run("ROLLBACK TO redrive_accept")
         note_conflicts(tx, now, results, path=path, producer=producer)
     elif undoable and path != ENGINES_PATH and (refusal := admit(tx, now, _created(items, results))):
         tx.run("ROLLBACK TO redrive_accept")
         count_refused(tx, path)
-        results = [Enqueued(0, item.delivery_id, Decided.REFUSED, refusal) for item in items]
+        results = [EnqueueResult(0, item.delivery_id, AcceptResult.REFUSED, refusal) for item in items]
     if undoable:
         tx.run("RELEASE redrive_accept")
     return results
 
 
-def _created(items: Iterable[NewDelivery], results: Iterable[Enqueued]) -> Iterator[tuple[NewDelivery, int]]:
+def _created(items: Iterable[NewDelivery], results: Iterable[EnqueueResult]) -> Iterator[tuple[NewDelivery, int]]:
     return (
-        (item, result.seq) for item, result in zip(items, results, strict=True) if result.decided is Decided.CREATED
+        (item, result.seq)
+        for item, result in zip(items, results, strict=True)
+        if result.decided is AcceptResult.CREATED
     )
 
 
-def note_conflicts(tx: Tx, now: int, results: Sequence[Enqueued], *, path: str, producer: str) -> None:
+def note_conflicts(tx: Tx, now: int, results: Sequence[EnqueueResult], *, path: str, producer: str) -> None:
     """Record conflicts with existing deliveries after their batch was rolled back."""
     for result in results:
-        if result.decided is Decided.CONFLICT and tx.rows(sql("identity_find"), (result.delivery_id,)):
+        if result.decided is AcceptResult.CONFLICT and tx.rows(sql("identity_find"), (result.delivery_id,)):
             _repeat(tx, now, result.seq, result.delivery_id, same=False, path=path, producer=producer)
 
 
@@ -279,18 +283,18 @@ def count_unlisted_conflicts(tx: Tx, count: int) -> None:
 
 
 def publish_all(
-    tx: Tx, now: int, events: Sequence[NewEvent], fan_out: FanOutOf, *, path: str, producer: str
-) -> list[Published]:
+    tx: Tx, now: int, events: Sequence[EventToInsert], fan_out: FanOutOf, *, path: str, producer: str
+) -> list[PublishResult]:
     """Publish all events, or none if one conflicts or a queue depth limit rejects the call."""
     undoable = _may_fail(tx, "events_known", [event.event_id for event in events])
     if undoable:
         tx.run("SAVEPOINT redrive_publish")
     accepted = list(zip(events, fan_out(tx, events), strict=True))
     results = accept_events(tx, now, accepted, path=path, producer=producer)
-    if any(result.decided is Decided.CONFLICT for result in results):
+    if any(result.decided is AcceptResult.CONFLICT for result in results):
         tx.run("ROLLBACK TO redrive_publish")
         for result in results:
-            if result.decided is Decided.CONFLICT:
+            if result.decided is AcceptResult.CONFLICT:
                 note_conflicts(tx, now, result.deliveries, path=path, producer=producer)
                 if not result.deliveries:
                     count_unlisted_conflicts(tx, 1)
@@ -304,14 +308,14 @@ def publish_all(
                 chain.from_iterable(
                     _created(fan_out, result.deliveries)
                     for (_, fan_out), result in zip(accepted, results, strict=True)
-                    if result.decided is Decided.CREATED
+                    if result.decided is AcceptResult.CREATED
                 ),
             )
         )
     ):
         tx.run("ROLLBACK TO redrive_publish")
         count_refused(tx, path)
-        results = [Published(event.event_id, Decided.REFUSED, (), refusal) for event in events]
+        results = [PublishResult(event.event_id, AcceptResult.REFUSED, (), refusal) for event in events]
     if undoable:
         tx.run("RELEASE redrive_publish")
     return results

@@ -18,10 +18,10 @@ from typing import Any, Final
 
 from redrive.domain import gates
 from redrive.domain.gates import GateKind
-from redrive.domain.ports import Wants
+from redrive.domain.ports import LaneDemand
 from redrive.domain.round_robin import dealt
-from redrive.ledger.lifecycle.round_robin import Rota
-from redrive.ledger.sqlite.gating import GateRow, Gating
+from redrive.ledger.lifecycle.round_robin import RoundRobin
+from redrive.ledger.sqlite.gating import ClaimLimits, GateRow
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
 
@@ -44,7 +44,7 @@ Share = tuple[int, int, int, list[int] | None]
 
 
 @dataclass(slots=True)
-class _Walk:
+class _TenantScan:
     """The progress of a search through all tenants' queues that has not yet found a delivery to claim."""
 
     at: Place = BEGINNING
@@ -56,7 +56,7 @@ class _Walk:
 
 
 @dataclass(slots=True)
-class Turns:
+class SqliteRotation:
     """One worker's position in the round robin over handlers, tenants and each tenant's queues (flows).
 
     The position is not persisted: losing it makes a tenant miss at most one round.
@@ -66,8 +66,8 @@ class Turns:
     """For each queue, the tenant served last and the unused part of its quota."""
     flows: OrderedDict[tuple[int, int, int], int] = field(default_factory=OrderedDict)
     """The flow served last, by route, lane and share. Only tenants with several flows have an entry."""
-    walks: dict[Line, _Walk] = field(default_factory=dict)
-    rota: Rota = field(default_factory=Rota)
+    walks: dict[Line, _TenantScan] = field(default_factory=dict)
+    rota: RoundRobin = field(default_factory=RoundRobin)
 
     def remember(self, line: Line, share: int, flow: int) -> None:
         key = (*line, share)
@@ -100,13 +100,15 @@ class _Flow:
     """Whether a limit throttled some of this flow's deliveries."""
 
 
-class Choice:
+class FairSelection:
     """A fair selection of due deliveries for a worker to lease. ``seqs`` lists their sequence numbers in order."""
 
-    def __init__(self, tx: RawTx, now: int, turns: Turns, want: int, without: Sequence[tuple[str, str]] = ()) -> None:
+    def __init__(
+        self, tx: RawTx, now: int, turns: SqliteRotation, want: int, without: Sequence[tuple[str, str]] = ()
+    ) -> None:
         self._tx, self._now, self._turns, self._want = tx, now, turns, want
         self._without = json.dumps(without) if without else None
-        self.gating = Gating(tx, now, want)
+        self.gating = ClaimLimits(tx, now, want)
         self._gated = False
         self._hops = 0
         self._barred: set[int] = set()
@@ -130,7 +132,7 @@ class Choice:
     def _rest(self) -> int:
         return self._want - len(self.seqs)
 
-    def choose(self, routes: Sequence[int], wants: Wants) -> None:
+    def choose(self, routes: Sequence[int], wants: LaneDemand) -> None:
         """Fill ``seqs`` with due deliveries."""
         gated, lines, self.solo, sleeper = self._look(routes)
         if sleeper is not None and sleeper <= self._now:
@@ -341,7 +343,7 @@ class Choice:
 
     def _walk(self, line: Line, end: int) -> None:
         """Scan every tenant's queues for deliveries to claim, resuming where the previous scan stopped."""
-        walk = self._turns.walks.setdefault(line, _Walk())
+        walk = self._turns.walks.setdefault(line, _TenantScan())
         if walk.origin is None:
             walk.origin, walk.around, walk.look_at = walk.at, False, None
         before, complete = len(self.seqs), False

@@ -56,7 +56,7 @@ class GateRow:
         return self.room - self.used
 
 
-class Gating:
+class ClaimLimits:
     """A tracker of the limits that apply while a worker claims one batch of deliveries, and of the capacity used."""
 
     def __init__(self, tx: RawTx, now: int, want: int) -> None:

@@ -14,29 +14,39 @@ from typing import Any, Final, TypeVar
 
 from redrive.domain import identity
 from redrive.domain.breaker import BreakerRules
-from redrive.domain.delivery import Closed, Closing, Enqueued, Lease, NewDelivery
+from redrive.domain.delivery import AttemptCompletion, CompletionStatus, EnqueueResult, Lease, NewDelivery
 from redrive.domain.policy import Policy
-from redrive.domain.ports import LIVE_US, Claimed, Extended, Grant, Granted, Reaped, Wants, at_once, unheard
+from redrive.domain.ports import (
+    LIVE_US,
+    ClaimResult,
+    Granted,
+    HandlerDefaults,
+    LaneDemand,
+    ReapResult,
+    RenewalResult,
+    at_once,
+    unheard,
+)
 from redrive.domain.worker_report import WorkerReport
 from redrive.errors import LedgerError, LedgerReadOnly
-from redrive.ledger.base import Accept, MergingAccept, Order, Publish
+from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest, PublishRequest, WriteRequest
 from redrive.ledger.lifecycle import reap as reaping
 from redrive.ledger.lifecycle import worker_report as reporting
-from redrive.ledger.lifecycle.cancelled_claims import Leftovers
+from redrive.ledger.lifecycle.cancelled_claims import AbandonedClaims
 from redrive.ledger.lifecycle.merge import accept_merging
 from redrive.ledger.limits.admission import ENGINES_PATH
-from redrive.ledger.migrate import Migration
+from redrive.ledger.migrate import SchemaMigration
 from redrive.ledger.sqlite import close as closing
 from redrive.ledger.sqlite import enqueue, migrate
 from redrive.ledger.sqlite import reserve as reserving
 from redrive.ledger.sqlite.callers import run_in, run_in_async
 from redrive.ledger.sqlite.clock import LedgerClock
 from redrive.ledger.sqlite.connect import connect, connect_ledger, identify, path_of, translated
-from redrive.ledger.sqlite.fair import Turns
+from redrive.ledger.sqlite.fair import SqliteRotation
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.structure import damage
 from redrive.ledger.sqlite.tx import RawTx, Tx
-from redrive.ledger.sqlite.writer import Operation, Writer
+from redrive.ledger.sqlite.writer import Operation, SqliteWriter
 from redrive.ledger.tables import policies, workers
 from redrive.ledger.tx import Operation as AnyOperation
 from redrive.ledger.tx import Tx as AnyTx
@@ -51,7 +61,7 @@ _HINTS: Final = frozenset({"enqueue", "operator"})
 
 def create(
     url: str, environment: str, clock: LedgerClock | None = None, *, finish: bool = False, force: bool = False
-) -> list[Migration]:
+) -> list[SchemaMigration]:
     """Create or migrate the ledger file and return the migrations applied.
 
     ``finish`` also applies breaking migrations. See :func:`redrive.ledger.sqlite.migrate.apply`.
@@ -86,11 +96,11 @@ class SqliteLedger:
         with GATE, contextlib.closing(connect(self.path)) as conn:
             migrate.check(conn, self.path)
             migrate.check_environment(conn, self.path, environment)
-        self.writer = Writer(self.path, self.clock)
+        self.writer = SqliteWriter(self.path, self.clock)
         self._readers: list[sqlite3.Connection] = []
         self._pool: ThreadPoolExecutor | None = None
-        self._turns: dict[int, Turns] = {}
-        self._leftovers = Leftovers()
+        self._turns: dict[int, SqliteRotation] = {}
+        self._leftovers = AbandonedClaims()
         self._watcher: sqlite3.Connection | None = None
         self._watchers = 0
         self._closed = False
@@ -123,7 +133,7 @@ class SqliteLedger:
         self.writer.begin_anew()
         self._readers = []
         self._watcher = self._pool = None
-        self._leftovers = Leftovers()
+        self._leftovers = AbandonedClaims()
 
     @property
     def where(self) -> str:
@@ -131,25 +141,25 @@ class SqliteLedger:
 
     # Enqueueing and publishing.
 
-    def take(self, order: Order[R], rejected: Mapping[str, int]) -> R:
+    def take(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         return self.transact_sync(_taking(order, rejected), "enqueue")
 
-    async def take_async(self, order: Order[R], rejected: Mapping[str, int]) -> R:
+    async def take_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         return await self.transact(_taking(order, rejected), "enqueue")
 
-    def take_parts(self, parts: Callable[[], Iterable[Accept]]) -> None:
+    def take_parts(self, parts: Callable[[], Iterable[EnqueueRequest]]) -> None:
         """Decline, because preparing jobs inside the transaction would block every other writer."""
 
-    def take_in(self, connection: Any, order: Order[R]) -> R:
+    def take_in(self, connection: Any, order: WriteRequest[R]) -> R:
         return self.run_in(connection, _taking(order, {}))
 
-    async def take_in_async(self, connection: Any, order: Order[R]) -> R:
+    async def take_in_async(self, connection: Any, order: WriteRequest[R]) -> R:
         return await self.run_in_async(connection, _taking(order, {}))
 
-    def take_own(self, tx: AnyTx, now: int, order: Order[R]) -> R:
+    def take_own(self, tx: AnyTx, now: int, order: WriteRequest[R]) -> R:
         return _taking(order, {})(tx, now)
 
-    def accept_own(self, tx: AnyTx, now: int, items: Sequence[NewDelivery]) -> list[Enqueued]:
+    def accept_own(self, tx: AnyTx, now: int, items: Sequence[NewDelivery]) -> list[EnqueueResult]:
         return enqueue.accept(tx, now, items, path=ENGINES_PATH, producer=ENGINES_PATH)
 
     def run_in(self, connection: Any, operation: AnyOperation[T]) -> T:
@@ -219,7 +229,7 @@ class SqliteLedger:
         self,
         name: str,
         routes: Iterable[tuple[str, int]],
-        grants: Sequence[Grant] = (),
+        grants: Sequence[HandlerDefaults] = (),
         slots: int = 0,
         app_version: str | None = None,
     ) -> int:
@@ -236,20 +246,20 @@ class SqliteLedger:
         self,
         worker: int,
         routes: Sequence[tuple[str, int]],
-        wants: Wants,
+        wants: LaneDemand,
         lease_us: int,
         *,
         solo: bool = False,
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = unheard,
-    ) -> Claimed:
+    ) -> ClaimResult:
         if sum(wants) <= 0 or not routes:
-            return Claimed([], [])
-        turns = self._turns.setdefault(worker, Turns())
+            return ClaimResult([], [])
+        turns = self._turns.setdefault(worker, SqliteRotation())
         order = turns.rota.order(routes, wants)
         numbers = [identity.route_of(*route) for route in order]
 
-        def operation(tx: RawTx, now: int) -> Claimed:
+        def operation(tx: RawTx, now: int) -> ClaimResult:
             workers.require_registered(tx, worker)
             claimed = reserving.reserve(tx, now, worker, numbers, wants, lease_us, turns, solo=solo, without=without)
             turns.rota.served(order, wants, claimed.leases)
@@ -265,16 +275,16 @@ class SqliteLedger:
     async def leftover(self, worker: int) -> list[Lease]:
         return await self._leftovers.take(worker)
 
-    async def close_attempts(self, worker: int, closings: Sequence[Closing]) -> list[Closed]:
+    async def close_attempts(self, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
         return await self.writer.run(lambda tx, now: closing.close(tx, now, worker, closings), "close")
 
     async def extend(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> set[int]:
         return await self.writer.run(lambda tx, now: reserving.extend(tx, now, worker, leases, lease_us), "extend")
 
-    def extend_sync(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> Extended:
+    def extend_sync(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> RenewalResult:
         """Extend leases synchronously, for the heartbeat thread."""
         operation = partial(_extending, worker, leases, lease_us)
-        return Extended(self.transact_sync(operation, "extend"))
+        return RenewalResult(self.transact_sync(operation, "extend"))
 
     async def reap(
         self,
@@ -282,10 +292,10 @@ class SqliteLedger:
         u: Sequence[float],
         routes: Iterable[tuple[str, int]],
         lost_by: Callable[[int], int] = at_once,
-    ) -> Reaped:
+    ) -> ReapResult:
         own = frozenset(routes)
 
-        def operation(tx: RawTx, now: int) -> Reaped:
+        def operation(tx: RawTx, now: int) -> ReapResult:
             known = set(own)
             for (text,) in tx.rows(sql("worker_live"), (now - LIVE_US,)):
                 known.update((handler, version) for handler, version in json.loads(text))
@@ -359,16 +369,16 @@ def _extending(worker: int, leases: Sequence[tuple[int, ...]], lease_us: int, tx
     return reserving.extend(tx, now, worker, leases, lease_us)
 
 
-def _taking(order: Order[R], rejected: Mapping[str, int]) -> AnyOperation[R]:
+def _taking(order: WriteRequest[R], rejected: Mapping[str, int]) -> AnyOperation[R]:
     """Wrap an enqueue or publish request as a write operation."""
 
     def operation(tx: Tx, now: int) -> Any:
         enqueue.count_rejections(tx, rejected)
-        if isinstance(order, MergingAccept):
+        if isinstance(order, MergingEnqueueRequest):
             return accept_merging(tx, order, lambda part: _taking(part, {})(tx, now))
-        if isinstance(order, Accept):
+        if isinstance(order, EnqueueRequest):
             return enqueue.accept_all(tx, now, order.items, path=order.path, producer=order.producer)
-        assert isinstance(order, Publish)
+        assert isinstance(order, PublishRequest)
         return enqueue.publish_all(tx, now, order.events, order.fan_out, path=order.path, producer=order.producer)
 
     return operation

@@ -12,14 +12,14 @@ from typing import Final
 from redrive.domain.ports import LIVE_US
 from redrive.errors import Conflict, LedgerCorrupt, NotALedger
 from redrive.ledger import migrate as rules
-from redrive.ledger.migrate import Migration, Pending, RunningWorker
+from redrive.ledger.migrate import PendingMigrations, RunningWorker, SchemaMigration
 from redrive.ledger.sqlite.connect import APPLICATION_ID, identify, translated, use_wal
 from redrive.ledger.sqlite.statements import arranged, sql
 
 PACKAGE: Final = "redrive.ledger.sqlite"
 
 
-def migrations() -> tuple[Migration, ...]:
+def migrations() -> tuple[SchemaMigration, ...]:
     """Return this release's migrations in order."""
     return rules.load(PACKAGE)
 
@@ -40,7 +40,7 @@ def statements(text: str) -> Iterator[str]:
 
 def apply(
     conn: sqlite3.Connection, path: Path, now: int, environment: str, *, finish: bool = False, force: bool = False
-) -> list[Migration]:
+) -> list[SchemaMigration]:
     """Apply pending migrations in one transaction and return them. Idempotent and safe to run concurrently.
 
     A new ledger is assigned to ``environment``. Breaking migrations require ``finish``, and raise
@@ -110,13 +110,13 @@ def script(
     return "".join([*parts, "COMMIT;\n"])
 
 
-def pending(conn: sqlite3.Connection, path: Path, *, finish: bool = False) -> Pending:
+def pending(conn: sqlite3.Connection, path: Path, *, finish: bool = False) -> PendingMigrations:
     """Return the pending migrations. Raise as :func:`check` does if the file is not a ledger or is too new."""
     _check_there(conn, path, identify(conn, path))
     return _lacking(conn, path, finish=finish)
 
 
-def _lacking(conn: sqlite3.Connection, path: Path, *, finish: bool) -> Pending:
+def _lacking(conn: sqlite3.Connection, path: Path, *, finish: bool) -> PendingMigrations:
     version = identify(conn, path)
     _refuse_newer(conn, path, version)
     return rules.lacking(migrations(), version, finish=finish)
@@ -147,7 +147,7 @@ def _check_there(conn: sqlite3.Connection, path: Path, version: int) -> None:
             )
 
 
-def _marks(conn: sqlite3.Connection, version: int, todo: Sequence[Migration]) -> list[str]:
+def _marks(conn: sqlite3.Connection, version: int, todo: Sequence[SchemaMigration]) -> list[str]:
     """Return the PRAGMAs by which earlier releases recognize a ledger, or none if an application owns the file."""
     (application,) = conn.execute("PRAGMA application_id").fetchone()
     (marked,) = conn.execute("PRAGMA user_version").fetchone()
@@ -157,7 +157,7 @@ def _marks(conn: sqlite3.Connection, version: int, todo: Sequence[Migration]) ->
     return [f"PRAGMA application_id = {APPLICATION_ID}", f"PRAGMA user_version = {todo[-1].version}"]
 
 
-def _check_names(conn: sqlite3.Connection, path: Path, todo: Sequence[Migration]) -> None:
+def _check_names(conn: sqlite3.Connection, path: Path, todo: Sequence[SchemaMigration]) -> None:
     """Raise :class:`Conflict` if an application's schema object has a name that the ``todo`` migrations need."""
     there = conn.execute(sql("schema_names")).fetchall()
     if not there or not todo:
@@ -197,7 +197,7 @@ def _refuse_newer(conn: sqlite3.Connection, path: Path, version: int) -> None:
     rules.refuse_newer(breaking, version, str(path))
 
 
-def _refuse_older(conn: sqlite3.Connection, path: Path, todo: tuple[Migration, ...], now: int) -> None:
+def _refuse_older(conn: sqlite3.Connection, path: Path, todo: tuple[SchemaMigration, ...], now: int) -> None:
     from redrive import __version__
 
     if any(step.breaking for step in todo):

@@ -9,8 +9,8 @@ from itertools import accumulate, repeat
 from typing import Any, Final
 
 from redrive.domain.delivery import Lease, leases_of
-from redrive.domain.ports import Claimed, Wants
-from redrive.ledger.sqlite.fair import Choice, Turns
+from redrive.domain.ports import ClaimResult, LaneDemand
+from redrive.ledger.sqlite.fair import FairSelection, SqliteRotation
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
 from redrive.ledger.tables import workers
@@ -24,16 +24,16 @@ def reserve(
     now: int,
     worker: int,
     routes: Sequence[int],
-    wants: Wants,
+    wants: LaneDemand,
     lease_us: int,
-    turns: Turns,
+    turns: SqliteRotation,
     *,
     solo: bool,
     without: Sequence[tuple[str, str]] = (),
-) -> Claimed:
+) -> ClaimResult:
     """Lease up to ``wants`` due deliveries, trying handler versions (``routes``) in order and tenants fairly."""
     while True:
-        choice = Choice(tx, now, turns, wants.fresh if solo else sum(wants), without)
+        choice = FairSelection(tx, now, turns, wants.fresh if solo else sum(wants), without)
         if solo:
             choice.choose_solo(routes)
         else:
@@ -44,7 +44,7 @@ def reserve(
         except sqlite3.DataError:  # the combined payloads exceed SQLite's maximum value size
             if len(choice.seqs) == 1:
                 raise
-            wants = Wants((len(choice.seqs) + 1) // 2)
+            wants = LaneDemand((len(choice.seqs) + 1) // 2)
     probes: frozenset[int] = frozenset()
     if leases:
         charged = tx.run(sql("reserve_update"), (json.dumps(choice.seqs), now, worker, now + lease_us))
@@ -53,7 +53,7 @@ def reserve(
                 f"reserved {charged} of {len(choice.seqs)} selected deliveries, {len(leases)} can be read"
             )
         probes = choice.gating.charge(now + lease_us)
-    return Claimed(
+    return ClaimResult(
         leases,
         dwells,
         choice.gating.look_at,

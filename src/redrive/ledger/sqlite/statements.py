@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from functools import cache
 from typing import Any, Final
 
-from redrive.ledger.statements import Named, bare, texts
+from redrive.ledger.statements import StatementName, bare, texts
 
 _NUMBERED: Final = re.compile(r"\?(\d+)")
 
@@ -45,4 +45,4 @@ def arranged(statement: str, params: Sequence[Any]) -> Sequence[Any]:
 
 def text_of(statement: str) -> str:
     """Resolve a named statement to its SQL. Return literal SQL unchanged."""
-    return sql(statement) if type(statement) is Named else statement
+    return sql(statement) if type(statement) is StatementName else statement

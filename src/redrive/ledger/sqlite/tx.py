@@ -8,17 +8,17 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, Literal
 
 from redrive.ledger.sqlite.statements import arranged, text_of
-from redrive.ledger.tx import Params, Row, Tx, Undo
+from redrive.ledger.tx import Params, Row, Savepoint, Tx
 
 if TYPE_CHECKING:
     import sqlalchemy as sa
 
-__all__ = ["Params", "RawTx", "Row", "SqlAlchemyTx", "Tx"]
+__all__ = ["Params", "RawTx", "Row", "SqliteSqlAlchemyTx", "Tx"]
 
 _SAVEPOINT: Final = "redrive_part"
 
 
-class _Savepoint(Undo):
+class _SqliteSavepoint(Savepoint):
     __slots__ = ("_execute",)
 
     def __init__(self, execute: Callable[[str], object]) -> None:
@@ -51,12 +51,12 @@ class SqliteTx:
         return sum(self.run(sql, values) for values in params)
 
     @contextmanager
-    def savepoint(self) -> Iterator[Undo]:
+    def savepoint(self) -> Iterator[Savepoint]:
         """Open a savepoint. Nested savepoints can share a name, which refers to the innermost one."""
         told = len(self.after_commit)
         self.run(f"SAVEPOINT {_SAVEPOINT}")
         try:
-            yield _Savepoint(self.run)
+            yield _SqliteSavepoint(self.run)
         except BaseException:
             del self.after_commit[told:]
             if self.alive():  # else SQLite itself has rolled everything back (disk full, I/O error)
@@ -129,7 +129,7 @@ class CursorTx(SqliteTx):
         return self.conn.in_transaction
 
 
-class SqlAlchemyTx(SqliteTx):
+class SqliteSqlAlchemyTx(SqliteTx):
     """A transaction on a SQLAlchemy connection, sync or (through ``run_sync``) async."""
 
     __slots__ = ("connection",)

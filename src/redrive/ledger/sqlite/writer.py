@@ -47,14 +47,14 @@ _POLLING: Final = frozenset({"reserve", "extend", "reap"})
 _log = logging.getLogger("redrive.ledger")
 
 
-class _Job(Generic[T]):
+class _QueuedWrite(Generic[T]):
     __slots__ = ("deliver", "error", "loop", "operation", "point", "result")
 
     def __init__(
         self,
         operation: Operation[T],
         point: str,
-        deliver: Callable[[_Job[T]], None],
+        deliver: Callable[[_QueuedWrite[T]], None],
         loop: asyncio.AbstractEventLoop | None,
     ) -> None:
         self.operation = operation
@@ -65,19 +65,19 @@ class _Job(Generic[T]):
         self.error: BaseException | None = None
 
 
-def _deliver_all(jobs: list[_Job[Any]]) -> None:
+def _deliver_all(jobs: list[_QueuedWrite[Any]]) -> None:
     for job in jobs:
         job.deliver(job)
 
 
-class Writer:
+class SqliteWriter:
     """A thread that commits operations in groups on its own connection. Safe to use from any thread or event loop."""
 
     def __init__(self, path: Path, clock: LedgerClock) -> None:
         self._path = path
         self.file = FileIdentity(path)
         self._clock = clock
-        self._queue: queue.SimpleQueue[_Job[Any] | None] = queue.SimpleQueue()
+        self._queue: queue.SimpleQueue[_QueuedWrite[Any] | None] = queue.SimpleQueue()
         self._conn: sqlite3.Connection | None = None
         """The idle connection, or None while it is in use or closed."""
         self._thread: threading.Thread | None = None
@@ -105,7 +105,7 @@ class Writer:
         """Queue an operation; the future holds its result once it is durable."""
         future: Future[T] = Future()
 
-        def deliver(job: _Job[T]) -> None:
+        def deliver(job: _QueuedWrite[T]) -> None:
             if not future.set_running_or_notify_cancel():
                 return  # the caller cancelled the wait
             if job.error is not None:
@@ -113,7 +113,7 @@ class Writer:
             else:
                 future.set_result(job.result)  # type: ignore[arg-type]
 
-        self._put(_Job(operation, point, deliver, None))
+        self._put(_QueuedWrite(operation, point, deliver, None))
         return future
 
     async def run(self, operation: Operation[T], point: str) -> T:
@@ -125,7 +125,7 @@ class Writer:
         loop = asyncio.get_running_loop()
         future: asyncio.Future[T] = loop.create_future()
 
-        def deliver(job: _Job[T]) -> None:
+        def deliver(job: _QueuedWrite[T]) -> None:
             if future.cancelled():
                 return
             if job.error is not None:
@@ -133,10 +133,10 @@ class Writer:
             else:
                 future.set_result(job.result)  # type: ignore[arg-type]
 
-        self._put(_Job(operation, point, deliver, loop))
+        self._put(_QueuedWrite(operation, point, deliver, loop))
         return future
 
-    def _put(self, job: _Job[Any]) -> None:
+    def _put(self, job: _QueuedWrite[Any]) -> None:
         with self._lock:
             if self._closed:
                 raise LedgerError("the ledger is closed")
@@ -180,8 +180,8 @@ class Writer:
             if stop:
                 return
 
-    def _hand_back(self, jobs: list[_Job[Any]]) -> None:
-        by_loop: dict[asyncio.AbstractEventLoop | None, list[_Job[Any]]] = {}
+    def _hand_back(self, jobs: list[_QueuedWrite[Any]]) -> None:
+        by_loop: dict[asyncio.AbstractEventLoop | None, list[_QueuedWrite[Any]]] = {}
         for job in jobs:
             by_loop.setdefault(job.loop, []).append(job)
         for loop, group in by_loop.items():
@@ -191,7 +191,7 @@ class Writer:
                 with contextlib.suppress(RuntimeError):  # the caller's event loop is closed
                     loop.call_soon_threadsafe(_deliver_all, group)
 
-    def _commit_group(self, jobs: list[_Job[Any]]) -> None:
+    def _commit_group(self, jobs: list[_QueuedWrite[Any]]) -> None:
         """Commit jobs in one transaction. Wait for the write lock in short intervals, allowing forks in between."""
         end = time.monotonic() + connecting.BUSY_TIMEOUT_S
         after: list[Callable[[], None]] = []
@@ -211,7 +211,7 @@ class Writer:
                 self._announce(job.point)
         self._maybe_checkpoint()
 
-    def _commit(self, jobs: list[_Job[Any]], after: list[Callable[[], None]], *, last: bool) -> bool:
+    def _commit(self, jobs: list[_QueuedWrite[Any]], after: list[Callable[[], None]], *, last: bool) -> bool:
         """Try to commit jobs, and append their post-commit callbacks to ``after``.
 
         If another connection holds the write lock, return False, or raise if this is the ``last`` try.
@@ -255,7 +255,9 @@ class Writer:
             return False
         return True
 
-    def _run_all(self, conn: sqlite3.Connection, jobs: list[_Job[Any]]) -> tuple[RawTx, list[_Job[Any]]]:
+    def _run_all(
+        self, conn: sqlite3.Connection, jobs: list[_QueuedWrite[Any]]
+    ) -> tuple[RawTx, list[_QueuedWrite[Any]]]:
         """Run the jobs. Return the transaction and the jobs that need a commit, which excludes empty polls."""
         tx = RawTx(conn)
         now = self._tick(conn)
@@ -281,7 +283,7 @@ class Writer:
                 # A failing listener must not fail operations that are already committed.
                 _log.exception("a listener for %s failed", point)
 
-    def _in_savepoint(self, conn: sqlite3.Connection, tx: RawTx, job: _Job[Any], now: int) -> None:
+    def _in_savepoint(self, conn: sqlite3.Connection, tx: RawTx, job: _QueuedWrite[Any], now: int) -> None:
         conn.execute("SAVEPOINT operation")
         told = len(tx.after_commit)
         try:

@@ -26,7 +26,7 @@ _PURGES: Final = 2_500
 
 
 @dataclass(frozen=True, slots=True)
-class Selection:
+class HistoryFilter:
     """The deliveries to read. None matches everything, and ``since`` is the earliest enqueue time."""
 
     destination: str | None = None
@@ -35,7 +35,7 @@ class Selection:
     since: int = 0
 
 
-class Delivery(NamedTuple):
+class HistoryDelivery(NamedTuple):
     """A delivery's origin and current state."""
 
     seq: int
@@ -51,7 +51,7 @@ class Delivery(NamedTuple):
     """Why the delivery was first dead-lettered, even if it has since been replayed."""
 
 
-class Attempt(NamedTuple):
+class HistoryAttempt(NamedTuple):
     """An attempt made under a delivery's original retry budget."""
 
     seq: int
@@ -76,14 +76,14 @@ class Successes(NamedTuple):
     duration_us: list[int]
 
 
-class Page(NamedTuple):
+class HistoryPage(NamedTuple):
     """Consecutive deliveries: immediate successes in bulk, and the others with their attempts."""
 
     successes: list[Successes]
-    others: list[tuple[Delivery, list[Attempt]]]
+    others: list[tuple[HistoryDelivery, list[HistoryAttempt]]]
 
 
-def pages(ledger: Ledger, selection: Selection) -> Iterator[Page]:
+def pages(ledger: Ledger, selection: HistoryFilter) -> Iterator[HistoryPage]:
     """Yield the selected deliveries. Each page scans a bounded number of rows, so it can be empty."""
     columns = schema.delivery.c
     lowest, _ = ledger.read_sync(
@@ -95,7 +95,7 @@ def pages(ledger: Ledger, selection: Selection) -> Iterator[Page]:
         yield page
 
 
-def _page(tx: Tx, selection: Selection, lowest: int, below: int) -> tuple[Page, int | None]:
+def _page(tx: Tx, selection: HistoryFilter, lowest: int, below: int) -> tuple[HistoryPage, int | None]:
     """Read one page, and return it with the next page's ``below``, or None after the last page."""
     steady(tx, sort=False)
     successes, others, following = _deliveries(tx, selection, lowest, below)
@@ -104,13 +104,13 @@ def _page(tx: Tx, selection: Selection, lowest: int, below: int) -> tuple[Page, 
         following = others[fitting - 1].seq
         successes, others, _ = _deliveries(tx, selection, following, below)
     rows = tx.rows(sql("tuning_attempts"), (int_array(tx, [one.seq for one in others]),))
-    attempts = {seq: list(group) for seq, group in groupby(map(Attempt._make, rows), attrgetter("seq"))}
-    return Page(successes, [(one, attempts.get(one.seq, [])) for one in others]), following
+    attempts = {seq: list(group) for seq, group in groupby(map(HistoryAttempt._make, rows), attrgetter("seq"))}
+    return HistoryPage(successes, [(one, attempts.get(one.seq, [])) for one in others]), following
 
 
 def _deliveries(
-    tx: Tx, selection: Selection, lowest: int, below: int
-) -> tuple[list[Successes], list[Delivery], int | None]:
+    tx: Tx, selection: HistoryFilter, lowest: int, below: int
+) -> tuple[list[Successes], list[HistoryDelivery], int | None]:
     """Read the newest deliveries in a range of seqs. Also return the lowest seq scanned, if more may follow."""
     bounds = (lowest, below, PAGE_DELIVERIES)
     filters = (selection.since, selection.handler, selection.tenant)
@@ -127,7 +127,7 @@ def _deliveries(
         if due_at:
             successes.append(Successes(newest, handler, destination, version, due_at, started_at, duration_us))
     rows = sorted(tx.rows(sql("tuning_deliveries"), (int_array(tx, remaining),)), reverse=True)
-    return successes, list(map(Delivery._make, rows)), reached if count == PAGE_DELIVERIES else None
+    return successes, list(map(HistoryDelivery._make, rows)), reached if count == PAGE_DELIVERIES else None
 
 
 def complete_since(tx: Tx) -> int:

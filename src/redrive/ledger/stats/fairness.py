@@ -27,7 +27,7 @@ _MAX_CHECKED: Final = 500
 
 
 @dataclass(frozen=True, slots=True)
-class TenantFigure(Record):
+class TenantStatistics(Record):
     """One tenant's throughput and queue wait time (dwell) in the window. The wait runs from due time to claim."""
 
     tenant: str
@@ -40,7 +40,7 @@ class TenantFigure(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class GateFigure(Record):
+class LimitStatistics(Record):
     """The utilisation of one scope's rate limit and concurrency limit."""
 
     kind: str
@@ -59,13 +59,13 @@ class GateFigure(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Figures(Record):
+class FleetStatistics(Record):
     """Statistics of all workers over a time window."""
 
     now_at: int
     since_at: int
     window_us: int
-    tenants: tuple[TenantFigure, ...]
+    tenants: tuple[TenantStatistics, ...]
     """The tenants served in the window, longest mean queue wait first."""
     jain: float | None
     """Jain's fairness index of attempts per unit of weight, or None if no tenant had work.
@@ -94,10 +94,10 @@ class Figures(Record):
     slots: int
     slots_used: float | None
     """Fraction of worker slot time that was busy, counting each worker only while it was running."""
-    gates: tuple[GateFigure, ...]
+    gates: tuple[LimitStatistics, ...]
 
 
-def figures(tx: Tx, now: int, window_us: int = WINDOW_US) -> Figures:
+def figures(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatistics:
     """Return statistics for the last ``window_us`` microseconds. The start is rounded down to a whole minute."""
     steady(tx)
     since = now - window_us
@@ -106,7 +106,9 @@ def figures(tx: Tx, now: int, window_us: int = WINDOW_US) -> Figures:
     listed = gates.every(tx, now)
     weights = {view.name: view.weight for view in listed if view.kind == GateKind.TENANT.label}
     tenants = [
-        TenantFigure(name, weights.get(name, 1), served, round(served * 1e6 / lasted, 4), dwell // max(served, 1), most)
+        TenantStatistics(
+            name, weights.get(name, 1), served, round(served * 1e6 / lasted, 4), dwell // max(served, 1), most
+        )
         for name, served, dwell, most in tx.rows(sql("figures_tenants"), (since, _TENANTS))
     ]
     tenants.sort(key=lambda figure: (-figure.dwell_us, figure.tenant))
@@ -117,7 +119,7 @@ def figures(tx: Tx, now: int, window_us: int = WINDOW_US) -> Figures:
     claims, empty, lock_wait, attempts, busy = tx.rows(sql("figures_work"), (since,))[0]
     fleet = [slots for _, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS))]
     there = tx.rows(sql("figures_slots"), (since, now, now - LIVE_US))[0][0]
-    return Figures(
+    return FleetStatistics(
         now_at=now,
         since_at=since,
         window_us=lasted,
@@ -168,7 +170,7 @@ def _is_throttled(tx: Tx, now: int, seq: int) -> bool:
     return any(closed(view, now) for view in gates.over(tx, now, handler, destination, tenant))
 
 
-def _gate(view: GateView, given: Mapping[str, float], served: int, lasted: int) -> GateFigure:
+def _gate(view: GateView, given: Mapping[str, float], served: int, lasted: int) -> LimitStatistics:
     rate = None if view.rate is None else Rate.parse(view.rate)
     started: float | None = None
     if view.kind == GateKind.ALL.label:
@@ -179,7 +181,7 @@ def _gate(view: GateView, given: Mapping[str, float], served: int, lasted: int) 
     used = None
     if rate is not None and second is not None:
         used = second / rate.per_second
-    return GateFigure(
+    return LimitStatistics(
         kind=view.kind,
         name=view.name,
         rate=view.rate,

@@ -8,7 +8,7 @@ from redrive.domain import fairness
 from redrive.domain.gates import GateKind
 from redrive.domain.metrics import REPEAT
 from redrive.domain.ports import LIVE_US
-from redrive.domain.release import Progress, State
+from redrive.domain.release import ReplayProgress, ReplayState
 from redrive.domain.schedule import LONGEST_WAIT
 from redrive.domain.units import MINUTE
 from redrive.ledger.limits import pauses
@@ -28,7 +28,7 @@ _TENANTS: Final = 1000
 _REDRIVES: Final = 100
 
 
-class Stopped(NamedTuple):
+class StoppedDestination(NamedTuple):
     """A paused or disabled destination."""
 
     tenant: str
@@ -37,11 +37,11 @@ class Stopped(NamedTuple):
     """``paused`` or ``disabled``."""
 
 
-class Release(NamedTuple):
+class ActiveReplay(NamedTuple):
     """A replay in progress."""
 
-    state: State
-    progress: Progress
+    state: ReplayState
+    progress: ReplayProgress
     per_second: float
 
 
@@ -60,10 +60,10 @@ class Gauges(NamedTuple):
     """Age of the oldest open dead letter in microseconds, or 0 if there is none."""
     workers: tuple[int, ...]
     """Number of slots of each live worker."""
-    stopped: tuple[Stopped, ...]
+    stopped: tuple[StoppedDestination, ...]
     pauses: dict[str, int]
     """Number of active pauses by scope kind: ``all``, ``handler``, ``destination``, ``tenant`` or ``credential``."""
-    releases: tuple[Release, ...]
+    releases: tuple[ActiveReplay, ...]
     jain: float | None
     """Jain's fairness index of weighted tenant throughput since the start of the previous minute. None if idle."""
     scheduled_until: int
@@ -102,7 +102,7 @@ def read(tx: Tx, estimate: int) -> Gauges:
         stopped=_stopped(tx, names[:STOPPED]),
         pauses=kinds,
         releases=tuple(
-            Release(State(state), Progress(*counts), 1e9 / pace_ns)
+            ActiveReplay(ReplayState(state), ReplayProgress(*counts), 1e9 / pace_ns)
             for state, *counts, pace_ns in tx.rows(sql("metrics_releases"), (now, _REDRIVES))
         ),
         jain=_jain(tx, now),
@@ -113,14 +113,14 @@ def read(tx: Tx, estimate: int) -> Gauges:
     )
 
 
-def _stopped(tx: Tx, paused: list[str]) -> tuple[Stopped, ...]:
+def _stopped(tx: Tx, paused: list[str]) -> tuple[StoppedDestination, ...]:
     found = []
     for name in paused:
         rows = tx.rows(sql("why_destination"), (name,))
         tenant, called = rows[0][:2] if rows else ("", name)
-        found.append(Stopped(tenant, called, "paused"))
+        found.append(StoppedDestination(tenant, called, "paused"))
     disabled = tx.rows(sql("destinations_disabled"), (STOPPED,))
-    return (*found, *(Stopped(tenant, name, "disabled") for _, tenant, name, _, _ in disabled))
+    return (*found, *(StoppedDestination(tenant, name, "disabled") for _, tenant, name, _, _ in disabled))
 
 
 def _jain(tx: Tx, now: int) -> float | None:
@@ -139,7 +139,7 @@ def _scheduled_until(tx: Tx, now: int, *, working: bool) -> int:
     return min([now, *(one.next_at for one in late if one.live or (not working and _is_missed(tx, one)))])
 
 
-def _is_missed(tx: Tx, one: schedules.Standing) -> bool:
+def _is_missed(tx: Tx, one: schedules.ScheduleState) -> bool:
     """Return whether a schedule without a worker should still run, because it is neither paused nor removed."""
     return one.paused_at is None and schedules.left_out_until(tx, one) is None
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from redrive.domain import identity
-from redrive.domain.delivery import Hold
+from redrive.domain.delivery import HoldReason
 from redrive.domain.envelope import CURRENT
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
@@ -26,7 +26,7 @@ SEARCHED: Final = 50_000
 _LAST: Final = 2**63 - 1
 
 
-class Flows(NamedTuple):
+class FlowRange(NamedTuple):
     """An inclusive index range over one handler version's queues, by tenant (``share``) and queue (``flow``)."""
 
     route: int
@@ -38,7 +38,7 @@ class Flows(NamedTuple):
 
 def flows(
     tx: Tx, *, tenant: str | None = None, destination: str | None = None, handler: str | None = None
-) -> list[Flows] | None:
+) -> list[FlowRange] | None:
     """Return the index ranges that hold the waiting deliveries of a tenant, webhook destination or handler.
 
     A filter of None matches everything.
@@ -57,17 +57,19 @@ def flows(
         routes = sorted(identity.route_of(handler, version) for version in versions_of(CURRENT))
     else:
         routes = load.routes(tx)
-    return [Flows(route, share[0], 0, share[1], _LAST) for route in routes]
+    return [FlowRange(route, share[0], 0, share[1], _LAST) for route in routes]
 
 
-def _destination_flows(tenant: str, destination: str) -> Iterator[Flows]:
+def _destination_flows(tenant: str, destination: str) -> Iterator[FlowRange]:
     share = identity.share_of(tenant)
     for version in versions_of(CURRENT):
         flow = identity.flow_of(WEBHOOK, version, destination, tenant)
-        yield Flows(identity.route_of(WEBHOOK, version), share, flow, share, flow)
+        yield FlowRange(identity.route_of(WEBHOOK, version), share, flow, share, flow)
 
 
-def tried(tx: Tx, chosen: Sequence[Flows], holds: Hold | None = Hold.OPERATOR) -> tuple[list[int], bool]:
+def tried(
+    tx: Tx, chosen: Sequence[FlowRange], holds: HoldReason | None = HoldReason.OPERATOR
+) -> tuple[list[int], bool]:
     """Return the sequence numbers of deliveries awaiting a retry in these index ranges, and whether more may exist.
 
     Deliveries with a hold value of ``holds`` or higher are excluded. If there are too many, only those with the
@@ -77,7 +79,7 @@ def tried(tx: Tx, chosen: Sequence[Flows], holds: Hold | None = Hold.OPERATOR) -
     The claim index separates retries from first attempts, so a backlog of new work adds no cost.
     """
     steady(tx)
-    most = len(Hold) if holds is None else int(holds)
+    most = len(HoldReason) if holds is None else int(holds)
     rows = list[tuple[int, int]]()
     for one in chosen:
         rows += tx.rows(sql("why_attempted"), (*one, most, LOOKED + 1 - len(rows)))

@@ -14,14 +14,14 @@ from functools import cached_property
 from typing import Final
 
 from redrive.domain import fairness
-from redrive.domain.fairness import Bound
+from redrive.domain.fairness import Bottleneck
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import flow_of, share_of
 from redrive.domain.ports import LIVE_US
 from redrive.domain.units import MINUTE
 from redrive.ledger.limits import gates
-from redrive.ledger.limits.gate_names import Names
+from redrive.ledger.limits.gate_names import ScopeFormatter
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Count, Record
 from redrive.ledger.statements import sql, steady
@@ -43,7 +43,7 @@ _LIMITED: Final = 50
 """Maximum number of limited scopes that ``status`` checks for overload."""
 
 
-class What(enum.IntEnum):
+class WaitCondition(enum.IntEnum):
     """The condition of an unfinished delivery, numbered as in the ``why_...`` statements."""
 
     RUNNING = 0
@@ -56,7 +56,7 @@ class What(enum.IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Some(Record):
+class WaitGroup(Record):
     """A group of unfinished deliveries in the same condition."""
 
     count: Count
@@ -64,14 +64,14 @@ class Some(Record):
     """Earliest start time (if running) or due time in the group."""
     seq: int
 
-    def plus(self, other: Some) -> Some:
+    def plus(self, other: WaitGroup) -> WaitGroup:
         """Merge two groups."""
         first = min(self, other, key=lambda some: (some.at, some.seq))
         count = Count(self.count.count + other.count.count, self.count.more or other.count.more)
-        return Some(count, first.at, first.seq)
+        return WaitGroup(count, first.at, first.seq)
 
 
-Live = dict[What, Some]
+Live = dict[WaitCondition, WaitGroup]
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,11 +144,11 @@ def live(
         rows = tx.rows(sql("why_newest_destination"), (destination, now, LOOKED))
     else:
         rows = tx.rows(sql("why_live"), (handler, destination, tenant, now, LOOKED))
-    found = {What(what): Some(Count(count, not whole), at, seq) for what, count, at, seq in rows}
+    found = {WaitCondition(what): WaitGroup(Count(count, not whole), at, seq) for what, count, at, seq in rows}
     if not whole and tenant is not None and destination is not None:
         line = _due_in_queue(tx, now, tenant, destination)
-        if line is not None and line.count.count > found.get(What.DUE, line).count.count - 1:
-            found[What.DUE] = line
+        if line is not None and line.count.count > found.get(WaitCondition.DUE, line).count.count - 1:
+            found[WaitCondition.DUE] = line
     return found
 
 
@@ -167,7 +167,7 @@ def live_by_destination(tx: Tx, now: int, tenant: str, handler: str | None = Non
     found: dict[str, Live] = {}
     rows = tx.rows(sql("why_live_tenant"), (share_of(tenant), handler, now, LOOKED + 1, json.dumps(routes(tx))))
     for destination, what, count, at, seq, looked in rows:
-        found.setdefault(destination, {})[What(what)] = Some(Count(count, looked > LOOKED), at, seq)
+        found.setdefault(destination, {})[WaitCondition(what)] = WaitGroup(Count(count, looked > LOOKED), at, seq)
     return found
 
 
@@ -180,7 +180,7 @@ def together(parts: Iterable[Live]) -> Live:
     return found
 
 
-def _due_in_queue(tx: Tx, now: int, tenant: str, destination: str) -> Some | None:
+def _due_in_queue(tx: Tx, now: int, tenant: str, destination: str) -> WaitGroup | None:
     """Count a tenant's due deliveries for one destination, using the claim index."""
     share, total, first = share_of(tenant), 0, (0, 0)
     for (route,) in tx.rows(sql("routes_waiting"), (ROUTES,)):
@@ -191,13 +191,13 @@ def _due_in_queue(tx: Tx, now: int, tenant: str, destination: str) -> Some | Non
             if count:
                 first = (at, seq) if not total else min(first, (at, seq))
             total += count
-    return Some(Count(total, True), *first) if total else None
+    return WaitGroup(Count(total, True), *first) if total else None
 
 
 # --- load and maximum throughput ---------------------------------------------------------------------
 
 
-class Meter:
+class LoadMeter:
     """Load measurement for several scopes in one transaction. Shared inputs are read once."""
 
     def __init__(self, tx: Tx, now: int, window_us: int = WINDOW_US) -> None:
@@ -212,7 +212,7 @@ class Meter:
         *_, attempts, busy = tx.rows(sql("figures_work"), (since - since % MINUTE,))[0]
         self.attempt_us = busy / attempts if attempts else None
         self.attempts_each = fairness.expected_attempts(*tx.rows(sql("figures_ended"), (now, _ENDED))[0])
-        self.names = Names(tx)
+        self.names = ScopeFormatter(tx)
         self._lows: dict[int, int] = {}
 
     def _low(self, since: int) -> int:
@@ -275,7 +275,7 @@ class Meter:
         if waiting is None:
             waiting = self.waiting(gate)
         over_it = fairness.overloaded(ceiling, offered, lately, waiting.count)
-        bounds = {Bound.RATE: rate_at, Bound.CONCURRENCY: None if place_of is None else place_of.gate}.get(
+        bounds = {Bottleneck.RATE: rate_at, Bottleneck.CONCURRENCY: None if place_of is None else place_of.gate}.get(
             ceiling.bound
         )
         return Load(
@@ -328,7 +328,7 @@ class Meter:
         found = live(
             self.tx, self.now, **{gate.kind.label: gate.name for gate in gates if gate.kind is not GateKind.ALL}
         )
-        parts = [found[what].count for what in (What.DUE, What.SOLO) if what in found]
+        parts = [found[what].count for what in (WaitCondition.DUE, WaitCondition.SOLO) if what in found]
         return Count(sum(part.count for part in parts), any(part.more for part in parts))
 
 
@@ -342,12 +342,12 @@ def overloads(tx: Tx, now: int, due: Count) -> tuple[Load, ...]:
     """Return the scopes under sustained overload. ``due`` is the total number of due deliveries."""
     if not due.count:
         return ()
-    meter = Meter(tx, now)
+    meter = LoadMeter(tx, now)
     everything = meter.load(Gate(GateKind.ALL), due)
     return (*((everything,) if everything.over else ()), *limited_overloads(meter))
 
 
-def limited_overloads(meter: Meter) -> list[Load]:
+def limited_overloads(meter: LoadMeter) -> list[Load]:
     """Return the overloaded handlers, destinations and tenants that have a rate or concurrency limit."""
     found = []
     limited = [

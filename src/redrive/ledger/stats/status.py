@@ -6,13 +6,13 @@ import json
 import time
 from typing import Final
 
-from redrive.domain.delivery import Disposition, Hold
+from redrive.domain.delivery import Disposition, HoldReason
 from redrive.domain.gates import Breaker
 from redrive.domain.metrics import REPEAT
 from redrive.domain.ports import LIVE_US
 from redrive.ledger.limits import gates, pauses
 from redrive.ledger.limits.gates import GateView
-from redrive.ledger.records import Count, DisabledDestination, StatusView, Unclaimed, WorkerView
+from redrive.ledger.records import Count, DisabledDestination, StatusView, UnclaimedWork, WorkerView
 from redrive.ledger.statements import sql, steady
 from redrive.ledger.stats.load import overloads
 from redrive.ledger.tables import stuck
@@ -113,7 +113,7 @@ def _workers(tx: Tx, now: int) -> tuple[WorkerView, ...]:
     )
 
 
-def _waiting(tx: Tx, now: int, workers: tuple[WorkerView, ...]) -> tuple[Count, int | None, tuple[Unclaimed, ...]]:
+def _waiting(tx: Tx, now: int, workers: tuple[WorkerView, ...]) -> tuple[Count, int | None, tuple[UnclaimedWork, ...]]:
     """Return the number of due deliveries, their oldest due time, and the handler versions with work but no worker.
 
     Held deliveries are excluded.
@@ -131,7 +131,7 @@ def _waiting(tx: Tx, now: int, workers: tuple[WorkerView, ...]) -> tuple[Count, 
         handler, version = tx.rows(sql("route_name"), (route,))[0]
         if (handler, version) not in known:
             waiting = tx.rows(sql("route_waiting"), (route, CAP + 1))[0][0]
-            unclaimed.append(Unclaimed(handler, version, _capped(waiting)))
+            unclaimed.append(UnclaimedWork(handler, version, _capped(waiting)))
     unclaimed.sort(key=lambda item: (item.handler, item.envelope_version))
     return _capped(total), oldest, tuple(unclaimed)
 
@@ -147,9 +147,9 @@ def _dispositions(tx: Tx, leased: int) -> tuple[dict[str, Count], Count, Count]:
     for disposition, hold, count in tx.rows(sql("count_newest"), (CAP + 1,)):
         newest[disposition] = newest.get(disposition, 0) + count
         looked += count
-        if hold != Hold.NONE and disposition == Disposition.WAITING:
+        if hold != HoldReason.NONE and disposition == Disposition.WAITING:
             held += count
-            singly += count if hold != Hold.DESTINATION_DISABLED else 0
+            singly += count if hold != HoldReason.DESTINATION_DISABLED else 0
     whole = looked <= CAP
     counts = {d.label: Count(newest.get(d, 0), not whole) for d in Disposition}
     if whole:

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
-from redrive.domain.metrics import ATTEMPT_S, COMPLETION_S, SUM, Counted, bucket_names, in_buckets, microseconds
+from redrive.domain.metrics import ATTEMPT_S, COMPLETION_S, SUM, WorkerCounter, bucket_names, in_buckets, microseconds
 from redrive.domain.outcome import Category
 from redrive.domain.units import DAY
 from redrive.domain.worker_report import WorkerReport
@@ -25,7 +25,7 @@ KEPT_US: Final = 8 * DAY
 """Idle time after which a pair's counters are deleted. Long enough to keep those of weekly jobs."""
 SHARDS: Final = 8
 """Rows per counter, to reduce lock contention between workers."""
-_MARK: Final = Counted.RECEIVER_DUPLICATES
+_MARK: Final = WorkerCounter.RECEIVER_DUPLICATES
 _ATTEMPT_BUCKETS: Final = bucket_names(ATTEMPT_S)
 _COMPLETION_BUCKETS: Final = bucket_names(COMPLETION_S)
 _COMPLETION_US: Final = microseconds(COMPLETION_S)
@@ -33,7 +33,7 @@ _Key = tuple[str, str, str, str]
 """A counter key: (metric, handler, destination, outcome or histogram bucket)."""
 
 
-class Total(NamedTuple):
+class CounterRow(NamedTuple):
     """A counter's current value: a row of the ``work_counters`` statement."""
 
     counted: str
@@ -54,23 +54,23 @@ def add(tx: Tx, now: int, worker: int, report: WorkerReport) -> None:
     sums: Counter[_Key] = Counter()
     for end in report.ends:
         handler, destination, is_new = places[end.handler, end.destination]
-        sums[Counted.ATTEMPTS, handler, destination, f"{end.outcome} {end.category}"] += end.attempts
+        sums[WorkerCounter.ATTEMPTS, handler, destination, f"{end.outcome} {end.category}"] += end.attempts
         if is_new or end.duplicates:
             # This counter marks the slot as used, so it is written even when it is 0.
-            sums[Counted.RECEIVER_DUPLICATES, handler, destination, ""] += end.duplicates
-        sums[Counted.DURATION, handler, destination, SUM] += end.duration_us
+            sums[WorkerCounter.RECEIVER_DUPLICATES, handler, destination, ""] += end.duplicates
+        sums[WorkerCounter.DURATION, handler, destination, SUM] += end.duration_us
         if end.category == Category.WORKER_LOST:
-            sums[Counted.LEASES_EXPIRED, "", "", ""] += end.attempts
+            sums[WorkerCounter.LEASES_EXPIRED, "", "", ""] += end.attempts
         for name, count in zip(_ATTEMPT_BUCKETS, end.by_duration, strict=False):
             if count:
-                sums[Counted.DURATION, handler, destination, name] += count
+                sums[WorkerCounter.DURATION, handler, destination, name] += count
     handlers = {handler: placed[0] for (handler, _), placed in places.items()}
     for handler, version, left in report.succeeded:
         age = policy_of(tx, version).max_age
         took = sorted([age - left_us if left_us < age else 0 for left_us in left])
         buckets = in_buckets(took, _COMPLETION_US)
         for name, count in (*zip(_COMPLETION_BUCKETS, buckets, strict=True), (SUM, sum(took))):
-            sums[Counted.COMPLETION, handlers[handler], "", name] += count
+            sums[WorkerCounter.COMPLETION, handlers[handler], "", name] += count
     # Sorted to avoid deadlocks between reports.
     rows = [(*key, count) for key, count in sorted(sums.items()) if count or key[0] == _MARK]
     tx.post(sql("work_counter_add"), (json.dumps(rows), worker % SHARDS, now))
@@ -102,6 +102,6 @@ def tidy(tx: Tx, now: int) -> None:
         tx.run(sql("work_counter_drop"), idle)
 
 
-def totals(tx: Tx) -> list[Total]:
+def totals(tx: Tx) -> list[CounterRow]:
     """Return the current value of every counter."""
-    return [Total(*row) for row in tx.rows(sql("work_counters"))]
+    return [CounterRow(*row) for row in tx.rows(sql("work_counters"))]

@@ -11,7 +11,7 @@ import secrets
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from redrive.domain.delivery import Hold
+from redrive.domain.delivery import HoldReason
 from redrive.domain.policy import Policy
 from redrive.ledger.statements import sql, steady
 from redrive.ledger.tx import Tx
@@ -147,7 +147,7 @@ def hold_waiting(
     Returns the number changed and the last seq. A number below ``limit`` means that none remain.
     """
     steady(tx, sort=False)
-    off, on = int(Hold.NONE), int(Hold.DESTINATION_DISABLED)
+    off, on = int(HoldReason.NONE), int(HoldReason.DESTINATION_DISABLED)
     changed = tx.rows(sql("hold_destination"), (destination_id, limit, on if hold else off, off if hold else on, after))
     count, last = len(changed), max((row[0] for row in changed), default=after)
     probe_seq = _probe_seq(tx, destination_id) if hold else None
@@ -202,17 +202,17 @@ def recognised(tx: Tx, destination_id: str, since: int) -> int:
     return receiver_duplicates(tx, destination_id)
 
 
-class Tested(NamedTuple):
+class StoredTestResult(NamedTuple):
     """The result of a test request to a destination."""
 
     at: int
     works: bool
 
 
-def last_test(tx: Tx, destination_id: str, since: int) -> Tested | None:
+def last_test(tx: Tx, destination_id: str, since: int) -> StoredTestResult | None:
     """Return a destination's latest test result after ``since``, or None."""
     rows = tx.rows(sql("audit_newest"), (destination_id, "destination.tested", since))
-    return Tested(rows[0][0], bool(json.loads(rows[0][1] or "{}").get("ok"))) if rows else None
+    return StoredTestResult(rows[0][0], bool(json.loads(rows[0][1] or "{}").get("ok"))) if rows else None
 
 
 def schemas(tx: Tx) -> list[tuple[str, str]]:

@@ -17,7 +17,7 @@ _READ_BYTES: Final = 16 * 2**20
 """Size after which no more payloads are added to one query."""
 
 
-class ForeignQueue(NamedTuple):
+class ImportedQueue(NamedTuple):
     """A queue's settings and state, as last recorded by an importer."""
 
     name: str
@@ -33,7 +33,7 @@ class ForeignQueue(NamedTuple):
     """Why workers have stopped importing, or None."""
 
 
-class ForeignLetter(NamedTuple):
+class ImportedDeadLetter(NamedTuple):
     """The facts about an imported message that a replay plan needs."""
 
     origin: str
@@ -57,9 +57,9 @@ class _Row(NamedTuple):
     """Length of the payload, or None once ledger retention has deleted it."""
 
 
-def queues(tx: Tx) -> dict[str, ForeignQueue]:
+def queues(tx: Tx) -> dict[str, ImportedQueue]:
     """Return the queues whose dead letters have been imported, by name."""
-    return {row[0]: ForeignQueue._make(row) for row in tx.rows(sql("foreign_queues"))}
+    return {row[0]: ImportedQueue._make(row) for row in tx.rows(sql("foreign_queues"))}
 
 
 def topology(tx: Tx, source: str) -> Topology:
@@ -77,17 +77,17 @@ def save_topology(tx: Tx, source: str, facts: Topology) -> None:
     tx.run(sql("foreign_topology_save"), (source, json.dumps(asdict(facts))))
 
 
-def find(tx: Tx, seqs: Collection[int]) -> dict[int, ForeignLetter]:
+def find(tx: Tx, seqs: Collection[int]) -> dict[int, ImportedDeadLetter]:
     """Return the imported letters among these deliveries, by seq. Origins follow the current topology."""
     rows = [_Row._make(row) for row in tx.rows(sql("foreign_find"), (int_array(tx, seqs),))] if seqs else []
-    letters = {row.seq: ForeignLetter(row.origin, row.expires_at, row.replays) for row in rows}
+    letters = {row.seq: ImportedDeadLetter(row.origin, row.expires_at, row.replays) for row in rows}
     # A BullMQ job never leaves its queue.
     if messages := [row for row in rows if row.size and row.reason != Category.JOB_FAILED]:
         known = queues(tx)
         topologies = {name: topology(tx, known[name].source) for name in {row.queue for row in messages}}
         for row, payload in _payloads(tx, messages):
             origin = _locate(row, payload, topologies[row.queue])
-            letters[row.seq] = ForeignLetter(origin.queue, row.expires_at, row.replays, origin.routing_key)
+            letters[row.seq] = ImportedDeadLetter(origin.queue, row.expires_at, row.replays, origin.routing_key)
     return letters
 
 
@@ -115,7 +115,7 @@ def _payloads(tx: Tx, rows: Sequence[_Row]) -> Iterator[tuple[_Row, bytes]]:
             batch, size = {}, 0
 
 
-def origin_of(known: Mapping[str, ForeignQueue], name: str, origin: str) -> ForeignQueue | None:
+def origin_of(known: Mapping[str, ImportedQueue], name: str, origin: str) -> ImportedQueue | None:
     """Find ``origin`` among the queues that share a dead-letter queue with the queue ``name``."""
     own = known[name]
     return next((one for one in (own, *known.values()) if (one.source, one.origin) == (own.source, origin)), None)

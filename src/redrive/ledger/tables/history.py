@@ -6,18 +6,18 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from redrive.domain.delivery import Hold
+from redrive.domain.delivery import HoldReason
 
 BY_OPERATOR: Final = "operator"
 """Category of ``held`` and ``released`` entries for an operator's hold. Holds for a disabled destination have none."""
 
 
-def hold_of(category: str | None) -> Hold:
+def hold_of(category: str | None) -> HoldReason:
     """Return why a delivery was held (by an operator, or for a disabled destination), given its history category."""
-    return Hold.OPERATOR if category == BY_OPERATOR else Hold.DESTINATION_DISABLED
+    return HoldReason.OPERATOR if category == BY_OPERATOR else HoldReason.DESTINATION_DISABLED
 
 
-class Facts(NamedTuple):
+class DeliveryRecord(NamedTuple):
     """The immutable ``delivery`` row, which includes the delivery's original retry budget and deadline."""
 
     seq: int
@@ -40,7 +40,7 @@ class Facts(NamedTuple):
     event_content_type: str | None
 
 
-class State(NamedTuple):
+class DeliveryStateRecord(NamedTuple):
     """The mutable ``delivery_state`` row."""
 
     seq: int
@@ -66,7 +66,7 @@ class State(NamedTuple):
     share: int
 
 
-class Attempt(NamedTuple):
+class StoredAttempt(NamedTuple):
     """A completed attempt."""
 
     seq: int
@@ -130,7 +130,7 @@ class Transition(NamedTuple):
     """In microseconds, the extension (``age_extended``), due time (``rescheduled``) or deadline (``replaces``)."""
 
 
-class Finding(NamedTuple):
+class RuleViolation(NamedTuple):
     """A violated consistency rule and a description of the violation."""
 
     rule: str
@@ -138,12 +138,12 @@ class Finding(NamedTuple):
 
 
 @dataclass(slots=True)
-class Entries:
+class DeliveryHistory:
     """All ledger rows for one delivery."""
 
-    facts: Facts
-    state: State
-    attempts: list[Attempt] = field(default_factory=list)
+    facts: DeliveryRecord
+    state: DeliveryStateRecord
+    attempts: list[StoredAttempt] = field(default_factory=list)
     generations: list[Generation] = field(default_factory=list)
     dead: list[DeadLetter] = field(default_factory=list)
     transitions: list[Transition] = field(default_factory=list)
@@ -177,7 +177,7 @@ class Entries:
 
 
 @dataclass(frozen=True, slots=True)
-class Times:
+class ClockHistory:
     """Current ledger time and the manual clock repairs, as (old time, new time) pairs."""
 
     now: int

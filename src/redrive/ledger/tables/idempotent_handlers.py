@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from redrive.domain.ports import Grant
+from redrive.domain.ports import HandlerDefaults
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 
-def declare(tx: Tx, worker: int, grants: Iterable[Grant]) -> None:
+def declare(tx: Tx, worker: int, grants: Iterable[HandlerDefaults]) -> None:
     """Store a new worker's declarations, and withdraw those that it no longer makes for its handlers."""
     for grant in sorted(grants):
         if grant.idempotent:

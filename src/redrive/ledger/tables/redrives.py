@@ -8,10 +8,10 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, Self
 
-from redrive.domain.delivery import Cause, Disposition
+from redrive.domain.delivery import DeadLetterCause, Disposition
 from redrive.domain.gates import Rate
 from redrive.domain.identity import from_text
-from redrive.domain.release import Progress, State
+from redrive.domain.release import ReplayProgress, ReplayState
 from redrive.errors import NotFound
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
@@ -28,7 +28,7 @@ class RedriveView(Record):
 
     number: int
     id: str
-    state: State
+    state: ReplayState
     created_at: int
     expires_at: int
     author: str
@@ -78,7 +78,7 @@ class RedriveView(Record):
         return cls(
             number=number,
             id=text_id,
-            state=State(state),
+            state=ReplayState(state),
             created_at=created_at,
             expires_at=expires_at,
             author=author,
@@ -111,19 +111,19 @@ class RedriveView(Record):
         )
 
     @property
-    def progress(self) -> Progress:
+    def progress(self) -> ReplayProgress:
         """The numbers of selected, released, skipped, delivered and failed items."""
-        return Progress(self.selected, self.released, self.skipped, self.delivered, self.failed)
+        return ReplayProgress(self.selected, self.released, self.skipped, self.delivered, self.failed)
 
     @property
     def awaits_approval(self) -> bool:
         """Whether a second person must still approve the plan before it can be released."""
-        return self.state is State.PLANNED and self.needs_approval and self.approver is None
+        return self.state is ReplayState.PLANNED and self.needs_approval and self.approver is None
 
     @property
     def has_imports(self) -> bool:
         """Whether the plan includes messages that were imported from a broker."""
-        return Cause.IMPORTED in self.shown.get("causes", ())
+        return DeadLetterCause.IMPORTED in self.shown.get("causes", ())
 
     @property
     def is_resend(self) -> bool:
@@ -135,11 +135,11 @@ class RedriveView(Record):
 
         An approval expires with its plan. SQL statements that read ``second_person`` apply the same rule.
         """
-        return self.state is State.HALTED and (not self.needs_approval or now < self.expires_at)
+        return self.state is ReplayState.HALTED and (not self.needs_approval or now < self.expires_at)
 
-    def standing(self, now: int) -> State:
+    def standing(self, now: int) -> ReplayState:
         """Return the state at ``now``. An unreleased plan past ``expires_at`` is expired, whatever state is stored."""
-        return State.EXPIRED if self.state is State.PLANNED and now >= self.expires_at else self.state
+        return ReplayState.EXPIRED if self.state is ReplayState.PLANNED and now >= self.expires_at else self.state
 
     def as_dict(self) -> dict[str, Any]:
         """Return the replay as a JSON-serializable dictionary, without internal bookkeeping fields."""
@@ -193,7 +193,7 @@ def _one(views: list[RedriveView], redrive_id: str) -> RedriveView:
     return views[0]
 
 
-class LetterStanding(NamedTuple):
+class DeadLetterStatus(NamedTuple):
     """The state of a dead letter and its delivery: a row of the ``redrive_standing`` statement."""
 
     letter: int
@@ -209,12 +209,12 @@ class LetterStanding(NamedTuple):
     succeeded_late: int
 
 
-def standing(tx: Tx, letters: Collection[int]) -> list[LetterStanding]:
+def standing(tx: Tx, letters: Collection[int]) -> list[DeadLetterStatus]:
     """Return the state of these dead letters and their deliveries, omitting purged ones."""
-    return [LetterStanding._make(row) for row in tx.rows(sql("redrive_standing"), (int_array(tx, letters),))]
+    return [DeadLetterStatus._make(row) for row in tx.rows(sql("redrive_standing"), (int_array(tx, letters),))]
 
 
-def lock_letters(tx: Tx, letters: Collection[int]) -> list[LetterStanding]:
+def lock_letters(tx: Tx, letters: Collection[int]) -> list[DeadLetterStatus]:
     """Lock the deliveries of these dead letters until the transaction ends, then return their state."""
     tx.rows(sql("letters_lock"), (int_array(tx, letters),))
     return standing(tx, letters)
@@ -242,7 +242,7 @@ def planned_items(tx: Tx, redrive: int, page: int) -> Iterator[list[PlannedItem]
         yield items
 
 
-class Unstarted(NamedTuple):
+class UnstartedItem(NamedTuple):
     """A replayed delivery without a completed attempt: a row of the ``redrive_unbegun`` statement."""
 
     letter: int
@@ -254,9 +254,11 @@ class Unstarted(NamedTuple):
     """Either waiting, or leased for the first attempt."""
 
 
-def unstarted(tx: Tx, redrive: int, *, resend: bool = False) -> list[Unstarted]:
+def unstarted(tx: Tx, redrive: int, *, resend: bool = False) -> list[UnstartedItem]:
     """Return a replay's released deliveries that have no completed attempt, in dead letter order."""
-    return [Unstarted._make(row) for row in tx.rows(sql("resend_unbegun" if resend else "redrive_unbegun"), (redrive,))]
+    return [
+        UnstartedItem._make(row) for row in tx.rows(sql("resend_unbegun" if resend else "redrive_unbegun"), (redrive,))
+    ]
 
 
 def others(tx: Tx, now: int, redrive: int, seqs: Iterable[int]) -> list[Row]:
@@ -264,10 +266,10 @@ def others(tx: Tx, now: int, redrive: int, seqs: Iterable[int]) -> list[Row]:
     return tx.rows(sql("redrive_others"), (int_array(tx, seqs), now, redrive))
 
 
-class Settled(NamedTuple):
+class ProgressUpdate(NamedTuple):
     """A replay's updated progress after checking its in-flight items."""
 
-    progress: Progress
+    progress: ReplayProgress
     resumed_from: tuple[int, int, int]
     """See :attr:`RedriveView.resumed_from`."""
     reached: int
@@ -275,10 +277,10 @@ class Settled(NamedTuple):
     looked: int
 
 
-def settle(tx: Tx, now: int, redrive: RedriveView, limit: int) -> Settled:
+def settle(tx: Tx, now: int, redrive: RedriveView, limit: int) -> ProgressUpdate:
     """Record the results of up to ``limit`` in-flight items that have finished."""
     if not redrive.progress.under_way:
-        return Settled(redrive.progress, redrive.resumed_from, redrive.reached, 0)
+        return ProgressUpdate(redrive.progress, redrive.resumed_from, redrive.reached, 0)
     ended = tx.rows(sql("resend_ended" if redrive.is_resend else "redrive_ended"), (redrive.number, limit))
     ends = [(letter, out_at, _end(*how)) for letter, out_at, *how in ended]
     if len(ends) < limit:
@@ -299,7 +301,7 @@ def settle(tx: Tx, now: int, redrive: RedriveView, limit: int) -> Settled:
     for (state, why), letters in found.items():
         tx.run(sql("redrive_items_set"), (redrive.number, int_array(tx, letters), state, why, now))
     progress, (released, delivered, failed) = redrive.progress, redrive.resumed_from
-    return Settled(
+    return ProgressUpdate(
         progress._replace(
             released=progress.released - counts["skipped"] - counts["to_go"],
             skipped=progress.skipped + counts["skipped"],

@@ -24,7 +24,7 @@ COPY_OF: Final = "copy_of"
 _PAGE: Final = 10_000
 
 
-class Copy(NamedTuple):
+class ResendItem(NamedTuple):
     """The IDs of an event to send, of its destination and of the original delivery, which a backfill lacks."""
 
     event: str
@@ -41,11 +41,11 @@ class StoredEvent(NamedTuple):
     has_delivery: bool
 
 
-def planned(tx: Tx, redrive: RedriveView) -> Iterator[tuple[Copy, str]]:
+def planned(tx: Tx, redrive: RedriveView) -> Iterator[tuple[ResendItem, str]]:
     """Yield a resend's items with their states, oldest first."""
     for after in range(0, redrive.selected, _PAGE):
         for event, destination, original, _, state, *_ in tx.rows(sql("resend_items"), (redrive.number, after, _PAGE)):
-            yield Copy(event, destination, original), state
+            yield ResendItem(event, destination, original), state
 
 
 def origin(tx: Tx, event: str, destination: str) -> tuple[str, str | None]:
@@ -60,7 +60,7 @@ def lock_events(tx: Tx, events: Iterable[str]) -> None:
     tx.rows(sql("purge_event_lock"), (int_array(tx, seqs),))
 
 
-def find_event(tx: Tx, copy: Copy) -> StoredEvent | None:
+def find_event(tx: Tx, copy: ResendItem) -> StoredEvent | None:
     """Return the event to send, or None if ledger retention has deleted its payload."""
     rows = tx.rows(sql("resend_event"), (from_text("evt", copy.event), copy.destination))
     return StoredEvent._make(rows[0]) if rows else None

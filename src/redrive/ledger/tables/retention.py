@@ -133,7 +133,7 @@ class RetentionRules(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Purged(Record):
+class PurgeCounts(Record):
     """The numbers of deliveries (by state), event payloads and tombstones that a purge deleted.
 
     With ``dry_run``, these are the numbers that would be deleted, except that ``events`` is not counted.

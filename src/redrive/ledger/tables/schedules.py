@@ -16,7 +16,7 @@ from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.ledger.tx import Tx
 
 
-class Standing(NamedTuple):
+class ScheduleState(NamedTuple):
     """A schedule's stored state: a row of the ``schedule_list`` statement."""
 
     name: str
@@ -54,9 +54,9 @@ class Occurrence(NamedTuple):
     """State of the run's delivery. None, like ``delivery_id``, if there was no run or its delivery was purged."""
 
 
-def every(tx: Tx, now: int, name: str | None = None) -> list[Standing]:
+def every(tx: Tx, now: int, name: str | None = None) -> list[ScheduleState]:
     """Return all schedules, or only the one called ``name``."""
-    return [Standing(*row) for row in tx.rows(sql("schedule_list"), (now - LIVE_US, now - 2 * LIVE_US, name))]
+    return [ScheduleState(*row) for row in tx.rows(sql("schedule_list"), (now - LIVE_US, now - 2 * LIVE_US, name))]
 
 
 def next_at(tx: Tx, now: int, names: Container[str] | None = None) -> int | None:
@@ -72,7 +72,7 @@ def next_at(tx: Tx, now: int, names: Container[str] | None = None) -> int | None
     return min(coming, default=None)
 
 
-def _needed_at(tx: Tx, now: int, one: Standing) -> int | None:
+def _needed_at(tx: Tx, now: int, one: ScheduleState) -> int | None:
     """Return when a worker is needed for a schedule's next due time, or None if the schedule was removed.
 
     A missed due time counts until a worker has run since, and for at least an hour. That worker may belong to another
@@ -90,14 +90,14 @@ def _needed_at(tx: Tx, now: int, one: Standing) -> int | None:
     return max(one.next_at, next(coming))
 
 
-def lock(tx: Tx, now: int, name: str) -> Standing | None:
+def lock(tx: Tx, now: int, name: str) -> ScheduleState | None:
     """Lock and return a schedule, so that only one transaction processes its due times."""
     tx.rows(sql("schedule_lock"), (name,))
     # A separate statement sees the changes committed while this one waited for the lock.
     return next(iter(every(tx, now, name)), None)
 
 
-def left_out_until(tx: Tx, standing: Standing, worker: int = 0) -> int | None:
+def left_out_until(tx: Tx, standing: ScheduleState, worker: int = 0) -> int | None:
     """Return the last time that the application ran without this schedule, or None if it has not.
 
     Only workers newer than the schedule's last worker count, excluding the caller ``worker``, which defines it again. A
@@ -139,7 +139,7 @@ def begin(tx: Tx, now: int, name: str, timing: str, handler: str, worker: int, n
     tx.run(sql("schedule_insert"), (name, timing, handler, worker, now, next_at))
 
 
-def move(tx: Tx, standing: Standing) -> None:
+def move(tx: Tx, standing: ScheduleState) -> None:
     """Store a schedule's progress, timing and owning worker."""
     row = (standing.decided_at, standing.next_at, standing.run_seq)
     tx.run(sql("schedule_decided"), (*standing[:4], *row))

@@ -7,7 +7,7 @@ import os
 import socket
 from collections.abc import Iterable
 
-from redrive.domain.ports import Grant, Unregistered, WorkerId
+from redrive.domain.ports import HandlerDefaults, Unregistered, WorkerId
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import idempotent_handlers
 from redrive.ledger.tx import Tx
@@ -18,7 +18,7 @@ def register(
     now: int,
     name: str,
     routes: Iterable[tuple[str, int]],
-    grants: Iterable[Grant],
+    grants: Iterable[HandlerDefaults],
     slots: int,
     app_version: str | None,
 ) -> WorkerId:

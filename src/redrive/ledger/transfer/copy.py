@@ -32,7 +32,7 @@ from redrive.ledger.transfer.statements import statement
 
 
 @dataclass(frozen=True, slots=True)
-class Copied(Record):
+class CopyResult(Record):
     """The result of copying a ledger."""
 
     target: str
@@ -53,7 +53,7 @@ def copy_ledger(
     ledger_only: bool = False,
     progress: Callable[[int, int], None] = lambda done, total: None,
     clock: Callable[[], int] | None = None,
-) -> Copied:
+) -> CopyResult:
     """Copy the SQLite ledger at ``url`` to the PostgreSQL URL ``to``, and make the source read-only.
 
     ``clock`` (microseconds UTC) replaces the host's and the server's clocks in tests.
@@ -82,7 +82,7 @@ def copy_ledger(
                 )
             sqlite.retire(source, now, address.where, actor, reason)
         elif exists and target.rows(statement("has_entry"), (earlier.entry, earlier.digest)):
-            return Copied(address.where, {}, tuple(others))
+            return CopyResult(address.where, {}, tuple(others))
         elif not exists or earlier.target != address.where:  # an interrupted copy always leaves its schema
             raise Conflict(
                 f"this ledger was already copied to {earlier.target}",
@@ -103,7 +103,7 @@ def copy_ledger(
         tables.load(source, target, counts, progress)
         source.run("COMMIT")
         target.run("COMMIT")
-    return Copied(address.where, counts, tuple(others))
+    return CopyResult(address.where, counts, tuple(others))
 
 
 def _wait_for_server_clock(source: RawTx, target: PsycopgTx) -> None:

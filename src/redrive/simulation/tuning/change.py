@@ -19,7 +19,7 @@ _DURATIONS: Final = ("max_age", "base", "cap", "floor", "retry_after_cap")
 
 
 @dataclass(frozen=True, slots=True)
-class Change(Record):
+class SuggestedChange(Record):
     """An instruction and the text to run or paste. ``kind`` is ``shell``, ``python``, ``toml`` or ``none``."""
 
     kind: str
@@ -27,7 +27,7 @@ class Change(Record):
     text: str = ""
 
 
-UNCHANGED: Final = Change("none", "The current policy already has this budget.")
+UNCHANGED: Final = SuggestedChange("none", "The current policy already has this budget.")
 
 
 def settings(policy: Policy) -> dict[str, object]:
@@ -44,24 +44,26 @@ def assignments(policy: Policy, equals: str = " = ") -> list[str]:
     return [f"{name}{equals}{json.dumps(value)}" for name, value in settings(policy).items()]
 
 
-def for_destination(destination: Destination, policy: Policy, connection: Sequence[str]) -> Change:
+def for_destination(destination: Destination, policy: Policy, connection: Sequence[str]) -> SuggestedChange:
     """Build the command for a webhook destination. ``connection`` has the quoted options that select the ledger."""
     words = ["redrive", "destination", "change", destination.name, "--tenant", destination.tenant]
     for name in _BUDGET:
         words += [f"--{name.replace('_', '-')}", str(settings(policy)[name])]
-    return Change("shell", "To apply this budget to new deliveries, run:", " ".join([shlex.join(words), *connection]))
+    return SuggestedChange(
+        "shell", "To apply this budget to new deliveries, run:", " ".join([shlex.join(words), *connection])
+    )
 
 
-def for_handler(handler: str, destinations: Collection[str], policy: Policy) -> Change:
+def for_handler(handler: str, destinations: Collection[str], policy: Policy) -> SuggestedChange:
     """Build the setting for a queue's publisher, or the argument for an application's handler."""
     if handler in SWEEPS:
-        return Change("none", "The retry policy of cleanup sweeps is built in and cannot be changed.")
+        return SuggestedChange("none", "The retry policy of cleanup sweeps is built in and cannot be changed.")
     queue = next((name for name in destinations if not runs_user_code(handler, name)), None)
     if queue is not None:
         instruction = f"To apply this budget to new messages, set this under [queues.{queue}] in redrive.toml:"
-        return Change("toml", instruction, f"policy = {{ {', '.join(assignments(policy))} }}")
+        return SuggestedChange("toml", instruction, f"policy = {{ {', '.join(assignments(policy))} }}")
     instruction = (
         f"To apply this budget to all new {handler} jobs, pass this to @app.handler and to any enqueue call that sets "
         "a policy, then restart the producers:"
     )
-    return Change("python", instruction, f"policy=Policy({', '.join(assignments(policy, '='))})")
+    return SuggestedChange("python", instruction, f"policy=Policy({', '.join(assignments(policy, '='))})")

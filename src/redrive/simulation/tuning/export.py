@@ -11,11 +11,11 @@ from typing import Final
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.policy import MAX_ATTEMPTS
 from redrive.domain.units import DAY, MINUTE, SECOND, duration_text
-from redrive.insight.tuning.history import Failure, Fate, Totals
+from redrive.insight.tuning.history import FailedDelivery, RetryResult, Totals
 from redrive.insight.tuning.recovery import EXHAUSTED
 from redrive.ledger.limits.gates import GateView
 from redrive.simulation.tuning.change import assignments
-from redrive.simulation.tuning.finding import Finding
+from redrive.simulation.tuning.finding import TuningFinding
 
 MAX_DELIVERIES: Final = 100_000
 """A scenario covers this many of the newest deliveries, so that it runs in seconds."""
@@ -29,7 +29,7 @@ description = "Arrivals and failures measured in a ledger."
 """
 
 
-def scenario_text(finding: Finding, breaker: BreakerRules, limits: GateView | None) -> str:
+def scenario_text(finding: TuningFinding, breaker: BreakerRules, limits: GateView | None) -> str:
     """Return a scenario that compares the current policy with the recommended one, if there is one."""
     history, policy = finding.recovery.history, finding.recovery.policy
     arrivals = sorted(history.arrivals)[-MAX_DELIVERIES:]
@@ -87,9 +87,11 @@ def _whole_seconds(us: int) -> int:
     return us - us % SECOND
 
 
-def _outages(failures: Iterable[Failure], successes: Sequence[int], start: int) -> tuple[list[str], list[Failure]]:
+def _outages(
+    failures: Iterable[FailedDelivery], successes: Sequence[int], start: int
+) -> tuple[list[str], list[FailedDelivery]]:
     """Return the tables of the largest outages, and the failures that are not part of them."""
-    runs = defaultdict[int, list[Failure]](list)
+    runs = defaultdict[int, list[FailedDelivery]](list)
     for failure in failures:
         runs[bisect_right(successes, failure.first_at)].append(failure)
     outages: dict[int, str] = {}
@@ -106,18 +108,18 @@ def _outages(failures: Iterable[Failure], successes: Sequence[int], start: int) 
     return [outages[began] for began in sorted(outages)], background
 
 
-def _failures(background: Sequence[Failure], deliveries: int, totals: Totals) -> Iterator[str]:
+def _failures(background: Sequence[FailedDelivery], deliveries: int, totals: Totals) -> Iterator[str]:
     """Describe the failures outside outages, grouped by the number of attempts that failed."""
     invalid, lost = deliveries * totals.rejected_first / totals.deliveries, 0
     population = max(deliveries, invalid + len(background))
     groups, lasted = Counter[int](), dict[int, int]()
     for one in background:
-        if one.fate == Fate.REJECTED:
+        if one.fate == RetryResult.REJECTED:
             invalid += 1
         elif one.unknown and one.attempts <= 2:
             lost += 1
         else:
-            failed = MAX_ATTEMPTS if one.fate in EXHAUSTED else one.attempts - (one.fate == Fate.RECOVERED)
+            failed = MAX_ATTEMPTS if one.fate in EXHAUSTED else one.attempts - (one.fate == RetryResult.RECOVERED)
             groups[failed] += 1
             duration = _whole_seconds(one.last_failed_at - one.first_at)
             lasted[failed] = min(lasted.get(failed, duration), duration)

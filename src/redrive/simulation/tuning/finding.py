@@ -6,14 +6,14 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from redrive.insight.tuning.advice import Advice
-from redrive.insight.tuning.history import Fate
-from redrive.insight.tuning.recovery import Recovery
+from redrive.insight.tuning.history import RetryResult
+from redrive.insight.tuning.recovery import RecoveryEstimate
 from redrive.ledger.times import iso, span, utc
-from redrive.simulation.tuning.change import Change, settings
+from redrive.simulation.tuning.change import SuggestedChange, settings
 from redrive.webhooks.destinations import Destination
 
 
-class Table(NamedTuple):
+class ReportTable(NamedTuple):
     """A table of formatted cells."""
 
     title: str
@@ -22,13 +22,13 @@ class Table(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class TuningFinding:
     """Estimates and advice. ``destination`` is None for a job handler."""
 
     destination: Destination | None
-    recovery: Recovery
+    recovery: RecoveryEstimate
     advice: Advice
-    change: Change | None
+    change: SuggestedChange | None
 
     @property
     def title(self) -> str:
@@ -53,7 +53,7 @@ class Finding:
             "totals": history.totals.as_dict(),
             "unknown_share": history.totals.unknown_attempts / max(history.totals.attempts, 1),
             "incidents": recovery.incidents,
-            "failures": {fate.name.lower(): recovery.fates[fate] for fate in Fate},
+            "failures": {fate.name.lower(): recovery.fates[fate] for fate in RetryResult},
             "by_attempt": [row.as_dict() for row in recovery.by_attempt()],
             "by_age": [row.as_dict() for row in recovery.by_age()],
             "by_category": [row.as_dict() for row in recovery.by_category()],
@@ -64,7 +64,7 @@ class Finding:
         recovery, policy = self.recovery, self.recovery.policy
         totals, arrivals = recovery.history.totals, recovery.history.arrivals
         attempts = max(totals.attempts, 1)
-        fates = [f"{n:,} {fate.name.lower().replace('_', ' ')}" for fate in Fate if (n := recovery.fates[fate])]
+        fates = [f"{n:,} {fate.name.lower().replace('_', ' ')}" for fate in RetryResult if (n := recovery.fates[fate])]
         waits = {"queued": totals.queued_us, "in backoff": totals.backoff_us, "blocked": totals.blocked_us}
         waiting = ", ".join(f"{span(us // totals.deliveries)} {name}" for name, us in waits.items() if us)
         busy = totals.executing_us / max(totals.executing_us + sum(waits.values()), 1)
@@ -98,14 +98,15 @@ class Finding:
                 lines.append("95% interval of the attempts needed: {} to {}.".format(*budget.attempts_interval))
             lines.append(
                 f"This cap would have saved {budget.attempts_saved:,} of {self.recovery.history.totals.attempts:,} "
-                f"attempts and lost {budget.recoveries_lost:,} of {self.recovery.fates[Fate.RECOVERED]:,} recoveries."
+                f"attempts and lost {budget.recoveries_lost:,} of "
+                f"{self.recovery.fates[RetryResult.RECOVERED]:,} recoveries."
             )
         return lines
 
-    def tables(self) -> list[Table]:
+    def tables(self) -> list[ReportTable]:
         """Return the non-empty tables. Attempts without a recovery are omitted, except for the last."""
         recovery = self.recovery
-        by_attempt = Table(
+        by_attempt = ReportTable(
             "Recovery by attempt",
             ("Attempt", "Deliveries", "Incidents", "Recovered", "Rate", "Cumulative", "95% interval"),
             [
@@ -119,12 +120,12 @@ class Finding:
                 if row.recovered or row.attempt == recovery.last_attempt
             ],
         )
-        by_age = Table(
+        by_age = ReportTable(
             "Recovery by age",
             ("Within", "Cumulative"),
             [(span(row.age_us), f"{row.cumulative:.1%}") for row in recovery.by_age()],
         )
-        by_category = Table(
+        by_category = ReportTable(
             "Recovery by category",
             ("First failure", "Deliveries", "At attempt 2", "Eventually"),
             [
@@ -140,9 +141,9 @@ class Finding:
         return [table for table in (by_attempt, by_age, by_category) if table.rows]
 
 
-def overview(findings: list[Finding]) -> Table:
+def overview(findings: list[TuningFinding]) -> ReportTable:
     """Return one row per finding."""
-    return Table(
+    return ReportTable(
         "Overview",
         ("Policy of", "Deliveries", "Failed", "Incidents", "Max attempts", "Recommended"),
         [

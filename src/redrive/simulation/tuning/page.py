@@ -11,7 +11,7 @@ from redrive.insight.tuning.recovery import AGES_US, age_bracket
 from redrive.insight.tuning.tradeoff import tradeoffs
 from redrive.ledger.times import span
 from redrive.simulation import report
-from redrive.simulation.tuning.finding import Finding, overview
+from redrive.simulation.tuning.finding import TuningFinding, overview
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -22,7 +22,7 @@ MAX_DETAILED: Final = 10
 _ACCENT: Final = report.COLOURS[1]
 
 
-def render(findings: list[Finding]) -> report.Html:
+def render(findings: list[TuningFinding]) -> report.Html:
     """Return the report for one or more findings."""
     summary = "How failed deliveries recovered, according to the ledger."
     if len(findings) == 1:
@@ -36,7 +36,7 @@ def render(findings: list[Finding]) -> report.Html:
     return report.page("Retry budgets", summary, parts)
 
 
-def _details(finding: Finding) -> Iterator[report.Html]:
+def _details(finding: TuningFinding) -> Iterator[report.Html]:
     yield report.paragraph(" ".join(finding.conclusion()))
     yield from (report.paragraph(f"Note: {caveat.message}") for caveat in finding.advice.caveats)
     if finding.change is not None:
@@ -73,7 +73,7 @@ def _percent_by_attempt(axes: Axes, label: str) -> None:
     axes.locator_params(axis="x", integer=True, min_n_ticks=1)
 
 
-def _recovery(finding: Finding, figure: Figure) -> None:
+def _recovery(finding: TuningFinding, figure: Figure) -> None:
     recovery, budget = finding.recovery, finding.advice.recommendation
     by_attempt, by_age = figure.subplots(1, 2, sharey=True)
     attempts = range(1, recovery.last_attempt + 1)
@@ -94,7 +94,7 @@ def _recovery(finding: Finding, figure: Figure) -> None:
     figure.legend(loc="outside lower center", ncols=4)
 
 
-def _costs(finding: Finding, figure: Figure) -> None:
+def _costs(finding: TuningFinding, figure: Figure) -> None:
     points, budget = tradeoffs(finding.recovery), finding.advice.recommendation
     latencies = [max(point.slowest_us, 1) / SECOND for point in points]
     costs = {
@@ -119,7 +119,7 @@ def _costs(finding: Finding, figure: Figure) -> None:
         panels[1].legend(loc="upper right")
 
 
-def _categories(finding: Finding, figure: Figure) -> None:
+def _categories(finding: TuningFinding, figure: Figure) -> None:
     axes = figure.subplots()
     for row in finding.recovery.by_category()[: len(report.COLOURS)]:
         label = f"{row.category} ({row.deliveries:,})"

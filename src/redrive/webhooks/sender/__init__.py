@@ -6,21 +6,21 @@
     result = await sender.send(Request(endpoint, b"/hooks", [(b"Content-Type", b"application/json")], body))
 
 The result is a :class:`~redrive.webhooks.observation.Response` if a complete response head (status line and headers)
-arrived, and otherwise a :class:`~redrive.webhooks.observation.Failure`. ``failure.sent`` is False only if writing the
-request never started.
+arrived, and otherwise a :class:`~redrive.webhooks.observation.TransportFailure`. ``failure.sent`` is False only if
+writing the request never started.
 
 ``request`` defines the inputs. ``dial`` opens connections using ``resolver``, ``proxy`` and ``tls``. ``protocol`` runs
 one exchange, ``pool`` allocates connections, and ``sender`` combines them.
 """
 
 from redrive.webhooks.sender.request import (
-    Endpoint,
     Guard,
+    HttpEndpoint,
     IPAddress,
-    Prepared,
+    PreparedRequest,
     Proxy,
     Request,
-    Template,
+    RequestTemplate,
     Timeouts,
     Tls,
 )
@@ -28,16 +28,16 @@ from redrive.webhooks.sender.resolver import Resolver, SystemResolver
 from redrive.webhooks.sender.sender import Sender
 
 __all__ = [
-    "Endpoint",
     "Guard",
+    "HttpEndpoint",
     "IPAddress",
-    "Prepared",
+    "PreparedRequest",
     "Proxy",
     "Request",
+    "RequestTemplate",
     "Resolver",
     "Sender",
     "SystemResolver",
-    "Template",
     "Timeouts",
     "Tls",
 ]

@@ -18,11 +18,11 @@ from collections.abc import Callable
 from typing import Final
 
 from redrive.process import fork
-from redrive.webhooks.observation import Failure, Fault, Phase
-from redrive.webhooks.sender.pool import Pool, Pools
-from redrive.webhooks.sender.protocol import Connection
+from redrive.webhooks.observation import Fault, Phase, TransportFailure
+from redrive.webhooks.sender.pool import EndpointPool, Pools
+from redrive.webhooks.sender.protocol import SenderConnection
 from redrive.webhooks.sender.proxy import open_tunnel
-from redrive.webhooks.sender.request import Endpoint, IPAddress, Timeouts
+from redrive.webhooks.sender.request import HttpEndpoint, IPAddress, Timeouts
 from redrive.webhooks.sender.resolver import Resolver, ResolverBusy, literal_address, public_name
 from redrive.webhooks.sender.tls import TlsContexts, key_material_failure, tls_code
 
@@ -34,15 +34,15 @@ _GAI = {getattr(socket, name): name for name in dir(socket) if name.startswith("
 
 
 class DialFailed(Exception):
-    """A connection setup step failed. Wraps the :class:`Failure`."""
+    """A connection setup step failed. Wraps the :class:`TransportFailure`."""
 
-    def __init__(self, failure: Failure) -> None:
+    def __init__(self, failure: TransportFailure) -> None:
         super().__init__(failure)
         self.failure = failure
 
 
 def _failed(phase: Phase, fault: Fault, detail: str) -> DialFailed:
-    return DialFailed(Failure(phase, fault, sent=False, detail=detail))
+    return DialFailed(TransportFailure(phase, fault, sent=False, detail=detail))
 
 
 class Dialler:
@@ -58,7 +58,9 @@ class Dialler:
         self._contexts = TlsContexts()
         self._connect_hook = connect_hook
 
-    async def dial(self, pools: Pools, pool: Pool, timeouts: Timeouts, total_at: float) -> Connection | Failure:
+    async def dial(
+        self, pools: Pools, pool: EndpointPool, timeouts: Timeouts, total_at: float
+    ) -> SenderConnection | TransportFailure:
         """Open a connection for ``pool`` or return the failure. ``total_at`` is the deadline in event loop time.
 
         The caller must hold a pool slot, and transfers it to the connection on success.
@@ -74,7 +76,7 @@ class Dialler:
 
     # -- steps -----------------------------------------------------------------------------------
 
-    def _context(self, endpoint: Endpoint) -> ssl.SSLContext | None:
+    def _context(self, endpoint: HttpEndpoint) -> ssl.SSLContext | None:
         if endpoint.scheme != "https":
             return None
         try:
@@ -84,7 +86,7 @@ class Dialler:
         except ValueError:  # an invalid file path
             raise _failed(Phase.TLS, Fault.OURS, "key_material") from None
 
-    async def _allowed_addresses(self, endpoint: Endpoint, timeouts: Timeouts, total_at: float) -> list[IPAddress]:
+    async def _allowed_addresses(self, endpoint: HttpEndpoint, timeouts: Timeouts, total_at: float) -> list[IPAddress]:
         """Resolve the host and return its addresses, failing if SSRF protection blocks any of them."""
         literal = literal_address(endpoint.host)
         if literal is not None:
@@ -129,7 +131,7 @@ class Dialler:
         return found
 
     async def _reach(
-        self, endpoint: Endpoint, addresses: list[IPAddress], timeouts: Timeouts, total_at: float
+        self, endpoint: HttpEndpoint, addresses: list[IPAddress], timeouts: Timeouts, total_at: float
     ) -> socket.socket:
         """Open a TCP connection or proxy tunnel to the first address that accepts it."""
         loop = asyncio.get_running_loop()
@@ -177,7 +179,7 @@ class Dialler:
         return sock
 
     async def _tunnel(
-        self, endpoint: Endpoint, address: IPAddress, until: float, timeouts: Timeouts, total_at: float
+        self, endpoint: HttpEndpoint, address: IPAddress, until: float, timeouts: Timeouts, total_at: float
     ) -> socket.socket:
         proxy = endpoint.proxy
         assert proxy is not None
@@ -206,14 +208,14 @@ class Dialler:
     async def _secure(
         self,
         pools: Pools,
-        pool: Pool,
+        pool: EndpointPool,
         sock: socket.socket,
         context: ssl.SSLContext | None,
         timeouts: Timeouts,
         total_at: float,
-    ) -> Connection:
+    ) -> SenderConnection:
         loop = asyncio.get_running_loop()
-        connection = Connection(pools, pool, sock, secure=context is not None)
+        connection = SenderConnection(pools, pool, sock, secure=context is not None)
         fork.in_child(connection, fork.detach)
         until = min(loop.time() + timeouts.tls, total_at)
         try:

@@ -19,7 +19,7 @@ _STATUS_LINE: Final = re.compile(rb"HTTP/1\.[0-9][ \t]+([0-9]{3})(?![^ \t\r])")
 _END: Final = re.compile(rb"\n\r?\n")
 
 
-class OddHead(NamedTuple):
+class LenientHead(NamedTuple):
     """A final response head. ``size`` is the number of bytes before the body, including 1xx responses."""
 
     status: int
@@ -27,7 +27,7 @@ class OddHead(NamedTuple):
     size: int
 
 
-class NoHead(Exception):
+class InvalidHead(Exception):
     """The data is not the start of an HTTP/1 response. ``code`` gives the reason."""
 
     def __init__(self, code: str) -> None:
@@ -35,31 +35,31 @@ class NoHead(Exception):
         self.code = code
 
 
-def read_odd_head(data: bytes) -> OddHead | None:
-    """Parse the final response head in ``data``, or return None if it is incomplete. Raises :class:`NoHead`."""
+def read_odd_head(data: bytes) -> LenientHead | None:
+    """Parse the final response head in ``data``, or return None if it is incomplete. Raises :class:`InvalidHead`."""
     start = 0
     for _ in range(MAX_INTERIM + 1):
         start = len(data) - len(data[start:].lstrip(b"\r\n"))
         line, ended, _ = data[start : start + 256].partition(b"\n")
         if not line.startswith(b"HTTP/1.") and not b"HTTP/1.".startswith(line):
-            raise NoHead("not_http_1")
+            raise InvalidHead("not_http_1")
         match = _STATUS_LINE.match(line)
         if match is None:
             if ended or len(line) == 256:
-                raise NoHead("status_line")
+                raise InvalidHead("status_line")
             return None
         status = int(match[1])
         if not 100 <= status <= 599:
-            raise NoHead("status")
+            raise InvalidHead("status")
         if status == 101:
-            raise NoHead("upgrade")
+            raise InvalidHead("upgrade")
         end = _END.search(data, start)
         if end is None:
             return None
         if status >= 200:
-            return OddHead(status, _fields(data[start : end.start()]), end.end())
+            return LenientHead(status, _fields(data[start : end.start()]), end.end())
         start = end.end()
-    raise NoHead("interim_limit")
+    raise InvalidHead("interim_limit")
 
 
 def _fields(head: bytes) -> tuple[tuple[bytes, bytes], ...]:

@@ -6,7 +6,7 @@ from typing import Protocol, TypeVar
 C = TypeVar("C", contravariant=True)
 
 
-class Owner(Protocol[C]):
+class ConnectionOwner(Protocol[C]):
     loop: asyncio.AbstractEventLoop
 
     def opened(self, connection: C) -> None: ...

@@ -16,8 +16,8 @@ import asyncio
 from collections import OrderedDict
 from typing import Final
 
-from redrive.webhooks.sender.protocol import NEVER, Connection
-from redrive.webhooks.sender.request import Endpoint
+from redrive.webhooks.sender.protocol import NEVER, SenderConnection
+from redrive.webhooks.sender.request import HttpEndpoint
 
 TICK_S: Final = 0.02
 """Seconds between deadline checks. One scan of all connections and waiters is cheaper than a timer per request."""
@@ -37,10 +37,10 @@ class Slot:
 
 
 SLOT: Final = Slot()
-_Waiter = asyncio.Future[Connection | Slot | None]
+_Waiter = asyncio.Future[SenderConnection | Slot | None]
 
 
-class Pool:
+class EndpointPool:
     """The connections of one endpoint. ``idle`` is a stack, so the most recently used is reused first.
 
     ``watched`` connections are open but not yet reusable. ``keeps`` is True once one has served a second request.
@@ -48,14 +48,14 @@ class Pool:
 
     __slots__ = ("endpoint", "idle", "keeps", "taken", "trial", "waiters", "watched")
 
-    def __init__(self, endpoint: Endpoint) -> None:
+    def __init__(self, endpoint: HttpEndpoint) -> None:
         self.endpoint = endpoint
-        self.idle: list[Connection] = []
+        self.idle: list[SenderConnection] = []
         self.taken = 0
         self.waiters: OrderedDict[_Waiter, bool] = OrderedDict()
-        self.watched: list[Connection] = []
+        self.watched: list[SenderConnection] = []
         self.keeps = False
-        self.trial: Connection | None = None
+        self.trial: SenderConnection | None = None
 
 
 class Pools:
@@ -76,23 +76,23 @@ class Pools:
         self._max_per_endpoint = max_per_endpoint
         self._idle_s = idle_s
         self._max_age_s = max_age_s
-        self._pools: dict[Endpoint, Pool] = {}
-        self._waiting: OrderedDict[Pool, None] = OrderedDict()
+        self._pools: dict[HttpEndpoint, EndpointPool] = {}
+        self._waiting: OrderedDict[EndpointPool, None] = OrderedDict()
         self._deadlines: dict[_Waiter, float] = {}
-        self._open: set[Connection] = set()
-        self._closers: OrderedDict[Endpoint, None] = OrderedDict()
+        self._open: set[SenderConnection] = set()
+        self._closers: OrderedDict[HttpEndpoint, None] = OrderedDict()
         self._clock: asyncio.TimerHandle | None = None
         self._closing: asyncio.Future[None] | None = None
 
     # -- acquiring -------------------------------------------------------------------------------
 
-    def pool(self, endpoint: Endpoint) -> Pool:
+    def pool(self, endpoint: HttpEndpoint) -> EndpointPool:
         pool = self._pools.get(endpoint)
         if pool is None:
-            pool = self._pools[endpoint] = Pool(endpoint)
+            pool = self._pools[endpoint] = EndpointPool(endpoint)
         return pool
 
-    def take(self, pool: Pool, *, fresh: bool) -> Connection | Slot | None:
+    def take(self, pool: EndpointPool, *, fresh: bool) -> SenderConnection | Slot | None:
         """Return an idle connection (unless ``fresh``), a slot for a new one, or None if the caller must wait."""
         if not fresh and pool.idle:
             return self.take_idle(pool)
@@ -109,13 +109,13 @@ class Pools:
         self._grant(pool)
         return SLOT
 
-    def take_idle(self, pool: Pool) -> Connection:
+    def take_idle(self, pool: EndpointPool) -> SenderConnection:
         """Pop the most recently used idle connection. The pool must have one."""
         connection = pool.idle.pop()
         connection.deadline = NEVER
         return connection
 
-    async def wait(self, pool: Pool, *, fresh: bool, until: float) -> Connection | Slot | None:
+    async def wait(self, pool: EndpointPool, *, fresh: bool, until: float) -> SenderConnection | Slot | None:
         """Wait for a connection or slot. Return None if there is none by the event loop time ``until``."""
         waiter: _Waiter = self.loop.create_future()
         pool.waiters[waiter] = fresh
@@ -127,7 +127,7 @@ class Pools:
         except asyncio.CancelledError:
             if waiter.done() and not waiter.cancelled():  # granted and cancelled in the same loop iteration
                 granted = waiter.result()
-                if isinstance(granted, Connection):
+                if isinstance(granted, SenderConnection):
                     self.release(granted)
                 elif granted is not None:
                     self.free(pool)
@@ -137,12 +137,12 @@ class Pools:
             if waiter in pool.waiters:
                 self._forget_waiter(pool, waiter)
 
-    def _grant(self, pool: Pool) -> None:
+    def _grant(self, pool: EndpointPool) -> None:
         self._pools[pool.endpoint] = pool  # evicting its last connection may have unregistered the pool
         pool.taken += 1
         self.taken += 1
 
-    def _evict(self, pool: Pool | None) -> None:
+    def _evict(self, pool: EndpointPool | None) -> None:
         """Free a slot by closing the idle connection closest to expiry, in ``pool`` or, if None, in any pool."""
         pools = self._pools.values() if pool is None else (pool,)
         idle = [connection for one in pools for connection in (*one.idle, *one.watched)]
@@ -151,7 +151,7 @@ class Pools:
 
     # -- releasing -------------------------------------------------------------------------------
 
-    def release(self, connection: Connection) -> None:
+    def release(self, connection: SenderConnection) -> None:
         """Return a reusable connection to its pool after a response."""
         now = self.loop.time()
         if connection.broken is not None or self._closing is not None or now >= connection.max_age_at:
@@ -172,7 +172,7 @@ class Pools:
                 self._reuse(other, now)
         self._reuse(connection, now)
 
-    def _reuse(self, connection: Connection, now: float) -> None:
+    def _reuse(self, connection: SenderConnection, now: float) -> None:
         """Hand a connection to the next waiter, or keep it idle."""
         pool = connection.pool
         if self._waiting:
@@ -197,7 +197,7 @@ class Pools:
         connection.deadline = now + self._idle_s
         pool.idle.append(connection)
 
-    def _may_reuse(self, connection: Connection) -> bool:
+    def _may_reuse(self, connection: SenderConnection) -> bool:
         """Decide whether to reuse a connection to an endpoint whose keep-alive support is unproven."""
         pool = connection.pool
         if pool.endpoint in self._closers:
@@ -208,18 +208,18 @@ class Pools:
             pool.trial = connection
         return pool.keeps or pool.trial is connection
 
-    def _has_trial(self, pool: Pool) -> bool:
+    def _has_trial(self, pool: EndpointPool) -> bool:
         """Return whether the pool is keeping a connection open to test whether the server supports keep-alive."""
         return pool.endpoint not in self._closers and pool.trial is not None and pool.trial.broken is None
 
-    def outlived(self, connection: Connection) -> None:
+    def outlived(self, connection: SenderConnection) -> None:
         """Allow keep-alive for the endpoint again if this idle connection stayed open long enough."""
         if connection.answered_at is not None:
             kept_s = self.loop.time() - connection.answered_at
             if kept_s >= min(self._idle_s, SOON_S):
                 self._closers.pop(connection.pool.endpoint, None)
 
-    def ended(self, connection: Connection) -> None:
+    def ended(self, connection: SenderConnection) -> None:
         """Handle a close or unsolicited data from the peer. If it closely follows a response, turn off keep-alive."""
         if connection.answered_at is None:
             return
@@ -233,10 +233,10 @@ class Pools:
         if len(self._closers) > MAX_CLOSERS:
             self._closers.popitem(last=False)
 
-    def _is_unfair(self, pool: Pool) -> bool:
+    def _is_unfair(self, pool: EndpointPool) -> bool:
         return any(other.taken + 1 < pool.taken for other in self._waiting if other is not pool)
 
-    def discard(self, connection: Connection) -> None:
+    def discard(self, connection: SenderConnection) -> None:
         """Remove a closed or closing connection and free its slot."""
         connection.has_slot = False
         pool = connection.pool
@@ -245,7 +245,7 @@ class Pools:
                 kept.remove(connection)
         self.free(pool)
 
-    def free(self, pool: Pool) -> None:
+    def free(self, pool: EndpointPool) -> None:
         """Free a slot and grant it to the next waiter."""
         pool.taken -= 1
         self.taken -= 1
@@ -261,19 +261,19 @@ class Pools:
             self._forget_waiter(chosen, waiter)
         self._forget_pool(pool)
 
-    def _forget_waiter(self, pool: Pool, waiter: _Waiter) -> None:
+    def _forget_waiter(self, pool: EndpointPool, waiter: _Waiter) -> None:
         pool.waiters.pop(waiter, None)
         if not pool.waiters:
             self._waiting.pop(pool, None)
             self._forget_pool(pool)
 
-    def _forget_pool(self, pool: Pool) -> None:
+    def _forget_pool(self, pool: EndpointPool) -> None:
         if not pool.taken and not pool.waiters and self._pools.get(pool.endpoint) is pool:
             del self._pools[pool.endpoint]
 
     # -- connections and the clock ---------------------------------------------------------------
 
-    def opened(self, connection: Connection) -> None:
+    def opened(self, connection: SenderConnection) -> None:
         connection.max_age_at = self.loop.time() + self._max_age_s
         self._open.add(connection)
         self._start_clock()
@@ -282,7 +282,7 @@ class Pools:
         if self._clock is None:
             self._clock = self.loop.call_later(TICK_S, self._tick)
 
-    def closed(self, connection: Connection) -> None:
+    def closed(self, connection: SenderConnection) -> None:
         self._open.discard(connection)
         if self._closing is not None and not self._open and not self._closing.done():
             self._closing.set_result(None)

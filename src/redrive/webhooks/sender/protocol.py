@@ -5,7 +5,7 @@ A rejected head goes to :mod:`~redrive.webhooks.sender.lenient_parser`, because 
 Section numbers in comments refer to RFC 9112.
 
 Each exchange has one future. It resolves to a :class:`Response` when the head is complete and the body has ended or
-failed, or to a :class:`Failure` if no complete head arrives. A request is never written twice.
+failed, or to a :class:`TransportFailure` if no complete head arrives. A request is never written twice.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from typing import Any, Final, NamedTuple, cast
 
 import httptools
 
-from redrive.webhooks.observation import Failure, Fault, Observation, Phase, Response
-from redrive.webhooks.sender.lenient_parser import MAX_INTERIM, NoHead, read_odd_head
-from redrive.webhooks.sender.owner import Owner
-from redrive.webhooks.sender.request import Prepared, Request
+from redrive.webhooks.observation import Fault, Observation, Phase, Response, TransportFailure
+from redrive.webhooks.sender.lenient_parser import MAX_INTERIM, InvalidHead, read_odd_head
+from redrive.webhooks.sender.owner import ConnectionOwner
+from redrive.webhooks.sender.request import PreparedRequest, Request
 from redrive.webhooks.sender.tls import tls_code
 
 NEVER: Final = float("inf")
@@ -40,7 +40,7 @@ class _CachedHead(NamedTuple):
     headers: tuple[tuple[bytes, bytes], ...]
 
 
-class Connection(asyncio.Protocol):
+class SenderConnection(asyncio.Protocol):
     """A pooled connection with its response parser and at most one request in flight.
 
     The pool's timer checks ``deadline`` (event loop time). It is the request's deadline while one is in flight, and the
@@ -86,7 +86,9 @@ class Connection(asyncio.Protocol):
         "waiter",
     )
 
-    def __init__(self, pools: Owner[Connection], pool: Any, sock: socket.socket, *, secure: bool) -> None:
+    def __init__(
+        self, pools: ConnectionOwner[SenderConnection], pool: Any, sock: socket.socket, *, secure: bool
+    ) -> None:
         self.pools = pools
         self.pool = pool
         self.secure = secure
@@ -148,7 +150,7 @@ class Connection(asyncio.Protocol):
 
     # -- the exchange ----------------------------------------------------------------------------
 
-    def exchange(self, request: Request | Prepared, now: float, total_at: float) -> asyncio.Future[Observation]:
+    def exchange(self, request: Request | PreparedRequest, now: float, total_at: float) -> asyncio.Future[Observation]:
         """Send ``request`` in one write and return a future for the result. Times are event loop times."""
         transport = cast("asyncio.Transport", self._transport)
         self._request = request
@@ -194,7 +196,7 @@ class Connection(asyncio.Protocol):
     def _fail(self, fault: Fault, detail: str) -> None:
         """Fail a request that has no response head. It was written, so it may have taken effect."""
         phase = Phase.HEAD if self._begun or fault is Fault.MALFORMED else Phase.SEND
-        self._settle(Failure(phase, fault, sent=True, detail=detail))
+        self._settle(TransportFailure(phase, fault, sent=True, detail=detail))
         self.abort()
 
     def _end(self, *, truncated: bool, reuse: bool) -> None:
@@ -313,7 +315,7 @@ class Connection(asyncio.Protocol):
         limit = self._request.max_response_head
         try:
             head = read_odd_head(self._raw)
-        except NoHead as exc:
+        except InvalidHead as exc:
             self._fail(Fault.MALFORMED, exc.code)
             return
         if (self._fed if head is None else head.size) > limit:

@@ -7,7 +7,7 @@ import re
 import socket
 from typing import Final
 
-from redrive.webhooks.observation import Failure, Fault, Phase
+from redrive.webhooks.observation import Fault, Phase, TransportFailure
 from redrive.webhooks.sender.request import IPAddress
 
 MAX_ANSWER: Final = 16_384
@@ -16,7 +16,7 @@ _STATUS = re.compile(rb"HTTP/1\.[01] ([1-5][0-9]{2})(?: [^\r\n]*)?")
 
 async def open_tunnel(
     sock: socket.socket, address: IPAddress, port: int, authorization: bytes | None
-) -> Failure | None:
+) -> TransportFailure | None:
     """Open a tunnel to ``address`` through the proxy on ``sock``. Return None on success.
 
     A 407 is a local configuration error; any other non-2xx status is a refusal by the proxy. Raises OSError if the
@@ -55,5 +55,5 @@ async def open_tunnel(
     return None
 
 
-def _refused(fault: Fault, detail: str) -> Failure:
-    return Failure(Phase.PROXY, fault, sent=False, detail=detail)
+def _refused(fault: Fault, detail: str) -> TransportFailure:
+    return TransportFailure(Phase.PROXY, fault, sent=False, detail=detail)

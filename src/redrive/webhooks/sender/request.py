@@ -18,7 +18,7 @@ IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 Guard = Callable[[IPAddress], str | None]
 """SSRF check for one address. Returns None to allow it or a reason code to block it, and never raises.
 
-It is part of an :class:`Endpoint`'s identity, so it must be hashable and compare equal for the same policy. A new
+It is part of an :class:`HttpEndpoint`'s identity, so it must be hashable and compare equal for the same policy. A new
 lambda per request would prevent connection reuse.
 """
 
@@ -110,7 +110,7 @@ class Tls:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Endpoint:
+class HttpEndpoint:
     """A server and the settings used to connect to it. Only equal endpoints share connections.
 
     ``host`` is an ASCII (IDNA) name or an IP literal without brackets. With ``local_names``, lookups use ``/etc/hosts``
@@ -143,7 +143,7 @@ class Endpoint:
         return (self.scheme, self.host, self.port, self.guard, self.tls, self.proxy, self.local_names)
 
     def __eq__(self, other: object) -> bool:
-        if not isinstance(other, Endpoint):
+        if not isinstance(other, HttpEndpoint):
             return NotImplemented
         return self is other or (self._hash == other._hash and self._identity() == other._identity())
 
@@ -171,7 +171,7 @@ class Request:
             in origin form.
     """
 
-    endpoint: Endpoint
+    endpoint: HttpEndpoint
     target: bytes
     headers: Sequence[tuple[bytes, bytes]] = field(repr=False)
     body: bytes = field(repr=False)
@@ -210,8 +210,8 @@ class Request:
         return b"".join((b"POST ", self.target, self.endpoint.prefix, self.head, self.body))
 
 
-class Prepared:
-    """An already encoded request built by a :class:`Template`, usable in place of a :class:`Request`."""
+class PreparedRequest:
+    """An already encoded request built by a :class:`RequestTemplate`, usable in place of a :class:`Request`."""
 
     __slots__ = (
         "_wire",
@@ -226,7 +226,7 @@ class Prepared:
 
     def __init__(
         self,
-        template: Template,
+        template: RequestTemplate,
         wire: bytes,
         on_send: Callable[[], None] | None,
         on_head: Callable[[], None] | None,
@@ -245,7 +245,7 @@ class Prepared:
         return self._wire
 
 
-class Template:
+class RequestTemplate:
     """A template for requests to one target that differ only in some header values and the body.
 
     ``names`` lists the variable headers in the order that :meth:`request` takes their values. ``fixed`` lists the
@@ -254,7 +254,7 @@ class Template:
 
     def __init__(
         self,
-        endpoint: Endpoint,
+        endpoint: HttpEndpoint,
         target: bytes,
         names: Sequence[bytes],
         fixed: Sequence[tuple[bytes, bytes]],
@@ -291,12 +291,12 @@ class Template:
         body: bytes,
         on_send: Callable[[], None] | None = None,
         on_head: Callable[[], None] | None = None,
-    ) -> Prepared:
+    ) -> PreparedRequest:
         """Build a request. Raises :class:`InvalidInput` if a header value contains a control character."""
         joined = b"".join(values)
         if len(joined.translate(None, _CONTROLS)) != len(joined):
             raise InvalidInput("a header value contains a control character", param="headers")
-        return Prepared(self, self._format % (*values, len(body), body), on_send, on_head)
+        return PreparedRequest(self, self._format % (*values, len(body), body), on_send, on_head)
 
 
 def received_name(name: str) -> str:

@@ -5,15 +5,15 @@ from __future__ import annotations
 import asyncio
 
 from redrive.process import fork
-from redrive.webhooks.observation import Failure, Fault, Observation, Phase
+from redrive.webhooks.observation import Fault, Observation, Phase, TransportFailure
 from redrive.webhooks.sender.dial import Dialler
 from redrive.webhooks.sender.pool import Pools, Slot
-from redrive.webhooks.sender.protocol import Connection
-from redrive.webhooks.sender.request import Prepared, Request
+from redrive.webhooks.sender.protocol import SenderConnection
+from redrive.webhooks.sender.request import PreparedRequest, Request
 from redrive.webhooks.sender.resolver import Resolver, SystemResolver
 
-_POOL_TIMEOUT = Failure(Phase.CONNECT, Fault.TIMEOUT, sent=False, detail="pool")
-_CLOSED = Failure(Phase.CONNECT, Fault.OURS, sent=False, detail="closed")
+_POOL_TIMEOUT = TransportFailure(Phase.CONNECT, Fault.TIMEOUT, sent=False, detail="pool")
+_CLOSED = TransportFailure(Phase.CONNECT, Fault.OURS, sent=False, detail="closed")
 
 
 class Sender:
@@ -57,7 +57,7 @@ class Sender:
         """The number of active, idle and opening connections."""
         return 0 if self._pools is None else self._pools.taken
 
-    async def send(self, request: Request | Prepared) -> Observation:
+    async def send(self, request: Request | PreparedRequest) -> Observation:
         """Send ``request`` and return the response or failure within ``request.timeouts``.
 
         Raises only CancelledError and exceptions from ``request.on_send``. Both close the connection and free its slot.
@@ -77,7 +77,7 @@ class Sender:
                 connection = await self._recheck(connection)
         if connection is None:
             made = await self._acquire(pools, request, total_at)
-            if isinstance(made, Failure):
+            if isinstance(made, TransportFailure):
                 return made
             connection = made
             now = pools.loop.time()
@@ -99,7 +99,9 @@ class Sender:
 
     # -- the slow path ---------------------------------------------------------------------------
 
-    async def _acquire(self, pools: Pools, request: Request | Prepared, total_at: float) -> Connection | Failure:
+    async def _acquire(
+        self, pools: Pools, request: Request | PreparedRequest, total_at: float
+    ) -> SenderConnection | TransportFailure:
         """Return a connection that is ready for a request, or the failure that prevented getting one."""
         while not self._closed:
             pool = pools.pool(request.endpoint)
@@ -115,7 +117,7 @@ class Sender:
                 return found
         return _CLOSED
 
-    async def _recheck(self, connection: Connection) -> Connection | None:
+    async def _recheck(self, connection: SenderConnection) -> SenderConnection | None:
         """Check a connection that has pending data. Return it if it is still usable, otherwise None.
 
         On an idle plaintext connection, pending data means a close or a protocol violation. With TLS it may be a
@@ -135,14 +137,16 @@ class Sender:
         connection.abort()
         return None
 
-    async def _dial(self, pools: Pools, request: Request | Prepared, total_at: float) -> Connection | Failure:
+    async def _dial(
+        self, pools: Pools, request: Request | PreparedRequest, total_at: float
+    ) -> SenderConnection | TransportFailure:
         pool = pools.pool(request.endpoint)
         try:
             made = await self._dialler.dial(pools, pool, request.timeouts, total_at)
         except BaseException:
             pools.free(pool)
             raise
-        if isinstance(made, Failure):
+        if isinstance(made, TransportFailure):
             pools.free(pool)
             return made
         if made.broken is None:
@@ -156,8 +160,8 @@ class Sender:
             return made
         phase = Phase.TLS if made.secure else Phase.CONNECT
         if made.broken == "unsolicited":
-            return Failure(phase, Fault.MALFORMED, sent=False, detail="unsolicited")
-        return Failure(phase, made.fault, sent=False, detail=made.broken or "closed")
+            return TransportFailure(phase, Fault.MALFORMED, sent=False, detail="unsolicited")
+        return TransportFailure(phase, made.fault, sent=False, detail=made.broken or "closed")
 
     def _make_pools(self) -> Pools:
         connections, per_endpoint, idle_s, max_age_s = self._limits

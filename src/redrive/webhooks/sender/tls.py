@@ -9,7 +9,7 @@ from collections import OrderedDict
 from pathlib import Path
 from typing import Final
 
-from redrive.webhooks.observation import Failure, Fault, Phase
+from redrive.webhooks.observation import Fault, Phase, TransportFailure
 from redrive.webhooks.sender.request import Tls
 
 _VERIFY_CODES = {
@@ -28,7 +28,7 @@ _VERIFY_CODES = {
 """Names for OpenSSL's X509_V_ERR codes. OpenSSL's messages are not used because they contain the host name."""
 
 NO_AUTHORITIES: Final = "no_authorities"
-"""``Failure.detail`` when this host has no CA certificates and cannot verify any server."""
+"""``TransportFailure.detail`` when this host has no CA certificates and cannot verify any server."""
 _HASHED = re.compile(r"[0-9a-f]{8}\.[0-9]+")
 """File names that OpenSSL looks for in a CA directory."""
 
@@ -131,12 +131,12 @@ def unusable(tls: Tls) -> tuple[str, str] | None:
     return None
 
 
-def key_material_failure(exc: OSError, tls: Tls) -> Failure:
+def key_material_failure(exc: OSError, tls: Tls) -> TransportFailure:
     """Build the failure for a request whose local TLS files are unusable."""
     if isinstance(exc, NoAuthorities):
-        return Failure(Phase.TLS, Fault.OURS, sent=False, detail=NO_AUTHORITIES)
+        return TransportFailure(Phase.TLS, Fault.OURS, sent=False, detail=NO_AUTHORITIES)
     code = "_".join(unusable(tls) or (_code(exc),))
-    return Failure(Phase.TLS, Fault.OURS, sent=False, detail=f"key_material_{code}"[:60])
+    return TransportFailure(Phase.TLS, Fault.OURS, sent=False, detail=f"key_material_{code}"[:60])
 
 
 def _code(exc: OSError) -> str:

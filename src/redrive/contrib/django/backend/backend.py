@@ -18,10 +18,10 @@ from django.tasks.signals import task_enqueued, task_finished
 from django.utils import timezone
 
 from redrive.contrib.django.application import app
-from redrive.contrib.django.backend.calls import DECLARED, Call, plain
+from redrive.contrib.django.backend.calls import DECLARED, TaskCall, plain
 from redrive.contrib.django.backend.execution import QueueHandler
 from redrive.contrib.django.backend.interruptions import is_database_outage
-from redrive.contrib.django.backend.results import History, read_call, read_history, task_result
+from redrive.contrib.django.backend.results import TaskHistory, read_call, read_history, task_result
 from redrive.contrib.django.conf import check_keys
 from redrive.contrib.django.discovery import discover_tasks
 from redrive.domain.policy import Policy
@@ -74,7 +74,7 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
     def enqueue(self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]) -> TaskResult:
         """Enqueue a task, in the current transaction if there is one."""
         self.validate_task(task)
-        call, at = Call.of(task, args, kwargs), task.run_after
+        call, at = TaskCall.of(task, args, kwargs), task.run_after
         if at is not None and timezone.is_naive(at):
             at = timezone.make_aware(at, timezone.get_default_timezone())
         job = app.enqueue(
@@ -98,8 +98,8 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
         except (NotFound, InvalidInput, UnknownHandler) as exc:
             raise TaskResultDoesNotExist(result_id) from exc
 
-    def _read(self, delivery_id: str) -> tuple[History, Call]:
-        def query(tx: Tx, now: int = 0) -> tuple[History, Call]:
+    def _read(self, delivery_id: str) -> tuple[TaskHistory, TaskCall]:
+        def query(tx: Tx, now: int = 0) -> tuple[TaskHistory, TaskCall]:
             history = read_history(tx, delivery_id)
             if history.view.handler not in self._handlers:
                 raise NotFound("the delivery does not belong to this backend")

@@ -26,7 +26,7 @@ def plain(value: object) -> Any:
 
 
 @dataclass(frozen=True)
-class Call:
+class TaskCall:
     """A job's payload. Only ``task`` is required, so that schedules and other producers can write one."""
 
     task: str

@@ -17,7 +17,7 @@ from django.tasks.signals import task_finished, task_started
 from django.utils import timezone
 
 from redrive.contrib.django.application import app
-from redrive.contrib.django.backend.calls import Call, plain
+from redrive.contrib.django.backend.calls import TaskCall, plain
 from redrive.contrib.django.backend.results import read_history, task_result, unavailable, with_value
 from redrive.domain.outcome import Category
 from redrive.domain.signals import NoOp, Snooze
@@ -74,7 +74,7 @@ class QueueHandler:
 
     def _load(self, context: Context, payload: object) -> TaskResult:
         try:
-            call = Call.parse(payload)
+            call = TaskCall.parse(payload)
             task = call.resolve(self.alias)
             history = app.ledger.peek_sync(lambda tx: read_history(tx, context.delivery_id))
         except (LedgerError, PayloadInvalid, UnknownHandler) as exc:

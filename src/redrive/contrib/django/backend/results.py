@@ -12,7 +12,7 @@ from django.tasks import Task, TaskResult, TaskResultStatus
 from django.tasks.base import TaskError
 from django.utils import timezone
 
-from redrive.contrib.django.backend.calls import Call
+from redrive.contrib.django.backend.calls import TaskCall
 from redrive.domain.outcome import Category
 from redrive.errors import JobCancelled, JobFailed, ResultUnavailable
 from redrive.ledger.queries import timeline
@@ -46,7 +46,7 @@ class RedriveTaskResult(TaskResult):  # type: ignore[misc]
 
 
 @dataclass(frozen=True, slots=True)
-class History:
+class TaskHistory:
     """A delivery's state, completed attempts and outcome."""
 
     view: DeliveryView
@@ -55,7 +55,7 @@ class History:
     value: object
 
 
-def read_history(tx: Tx, delivery_id: str) -> History:
+def read_history(tx: Tx, delivery_id: str) -> TaskHistory:
     """Read a delivery's history, or raise ``NotFound``."""
     seq = timeline.find(tx, delivery_id)
     view = timeline.show(tx, seq)
@@ -70,13 +70,13 @@ def read_history(tx: Tx, delivery_id: str) -> History:
         ends = [row[6] for row in tx.rows(sql("dead_letters"), (seq,))]
         ends += [row[1] for row in tx.rows(sql("transitions"), (seq,)) if row[2] == "cancelled"]
         finished_at = max([view.first_queued_at, *ends, *(one.ended_at for one in attempts)])
-    return History(view, attempts, finished_at, value)
+    return TaskHistory(view, attempts, finished_at, value)
 
 
-def read_call(tx: Tx, delivery_id: str) -> Call:
+def read_call(tx: Tx, delivery_id: str) -> TaskCall:
     """Read the call that a job stores."""
     ((_, body),) = tx.rows(sql("payload"), (timeline.find(tx, delivery_id),))
-    return Call.parse(json.loads(bytes(body)))
+    return TaskCall.parse(json.loads(bytes(body)))
 
 
 def unavailable(reason: str) -> ResultUnavailable:
@@ -84,7 +84,7 @@ def unavailable(reason: str) -> ResultUnavailable:
     return ResultUnavailable(f"the task succeeded, but its result was not stored: {reason}")
 
 
-def task_result(task: Task, call: Call, delivery_id: str, history: History | None = None) -> TaskResult:
+def task_result(task: Task, call: TaskCall, delivery_id: str, history: TaskHistory | None = None) -> TaskResult:
     """Build a job's result. Without ``history``, the job has just been enqueued."""
     starts: list[tuple[int, str | None]] = []
     if history:
@@ -119,7 +119,7 @@ def _datetime(us: int) -> datetime:
     return moment if settings.USE_TZ else timezone.make_naive(moment, timezone.get_default_timezone())
 
 
-def _errors(history: History) -> list[TaskError]:
+def _errors(history: TaskHistory) -> list[TaskError]:
     errors = [_attempt_error(one) for one in history.attempts if one.outcome not in ("delivered", "no_op")]
     if history.view.disposition == "cancelled":
         errors.append(_error(_path(JobCancelled), "the job was cancelled"))
