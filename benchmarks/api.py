@@ -34,7 +34,7 @@ from publish import BATCH, payload
 from redrive import Redrive
 from redrive.domain.actor import Role
 
-BAR = 5_000
+TARGET_RATE = 5_000
 """Events a second."""
 CONNECTIONS = 8
 CLIENTS = 200
@@ -54,7 +54,7 @@ def serve(url: str) -> None:
 
 
 @contextmanager
-def served(url: str) -> Iterator[tuple[int, int, dict[str, str]]]:
+def server_process(url: str) -> Iterator[tuple[int, int, dict[str, str]]]:
     """A server process: its number, its port, and the headers of a request."""
     command = [sys.executable, __file__, "--serve", url]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as child:
@@ -75,41 +75,41 @@ def batches(port: int, headers: dict[str, str], events: int) -> float:
     """Events a second."""
     bodies = [body(first, BATCH) for first in range(0, events, BATCH)]
 
-    def post(mine: list[bytes]) -> None:
+    def post(connection_bodies: list[bytes]) -> None:
         connection = http.client.HTTPConnection("127.0.0.1", port)
-        for one in mine:
-            connection.request("POST", PATH, one, headers)
+        for request_body in connection_bodies:
+            connection.request("POST", PATH, request_body, headers)
             response = connection.getresponse()
             assert (response.status, len(json.loads(response.read())["items"])) == (200, BATCH)
         connection.close()
 
-    begun = time.monotonic()
+    started_at = time.monotonic()
     with ThreadPoolExecutor(CONNECTIONS) as pool:
         list(pool.map(post, [bodies[number::CONNECTIONS] for number in range(CONNECTIONS)]))
-    return events / (time.monotonic() - begun)
+    return events / (time.monotonic() - started_at)
 
 
-async def at_once(port: int, headers: dict[str, str]) -> tuple[Counter[int], list[float]]:
+async def concurrent_clients(port: int, headers: dict[str, str]) -> tuple[Counter[int], list[float]]:
     """What 200 clients are answered that begin together, ten single events each, and how long each answer took."""
-    statuses, took = Counter[int](), list[float]()
+    statuses, latencies = Counter[int](), list[float]()
     head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
 
     async def client(number: int) -> None:
-        begun = time.monotonic()
+        started_at = time.monotonic()
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
-        for one in range(10):
-            event = body(10_000_000 + 10 * number + one, 1)
-            told = f"POST {PATH} HTTP/1.1\r\nhost: bench\r\n{head}content-length: {len(event)}\r\n\r\n"
-            writer.write(told.encode() + event)
-            answer = (await reader.readuntil(b"\r\n\r\n")).decode().lower()
-            await reader.readexactly(int(answer.partition("content-length: ")[2].partition("\r\n")[0]))
-            statuses[int(answer.split()[1])] += 1
-            took.append(time.monotonic() - begun)
-            begun = time.monotonic()
+        for index in range(10):
+            event = body(10_000_000 + 10 * number + index, 1)
+            request_head = f"POST {PATH} HTTP/1.1\r\nhost: bench\r\n{head}content-length: {len(event)}\r\n\r\n"
+            writer.write(request_head.encode() + event)
+            response_head = (await reader.readuntil(b"\r\n\r\n")).decode().lower()
+            await reader.readexactly(int(response_head.partition("content-length: ")[2].partition("\r\n")[0]))
+            statuses[int(response_head.split()[1])] += 1
+            latencies.append(time.monotonic() - started_at)
+            started_at = time.monotonic()
         writer.close()
 
     await asyncio.gather(*map(client, range(CLIENTS)))
-    return statuses, took
+    return statuses, latencies
 
 
 def measure(name: str, url: str, events: int, database: int | None = None) -> bool:
@@ -119,21 +119,24 @@ def measure(name: str, url: str, events: int, database: int | None = None) -> bo
     with Redrive(url) as app:
         app.init()
         app.destinations.add("orders", DestinationSettings("https://hooks.example.com/orders"))
-    with served(url) as (process, port, headers):
+    with server_process(url) as (process, port, headers):
         batches(port, headers, BATCH)  # warm
-        own, others = process_cpu_s(process), family_cpu_s(database) if database else 0.0
+        api_cpu, database_cpu = process_cpu_s(process), family_cpu_s(database) if database else 0.0
         rate = batches(port, headers, events)
-        own = (process_cpu_s(process) - own) / events * 1e6
-        others = (family_cpu_s(database) - others) / events * 1e6 if database else 0.0
+        api_cpu = (process_cpu_s(process) - api_cpu) / events * 1e6
+        database_cpu = (family_cpu_s(database) - database_cpu) / events * 1e6 if database else 0.0
         load = os.getloadavg()[0]
-        statuses, took = asyncio.run(at_once(port, headers))
-    cpu = f"{own:.0f} us of CPU each" + (f", and {others:.0f} of PostgreSQL" if database else "")
-    told = ", ".join(f"{count:,} x {status}" for status, count in sorted(statuses.items()))
+        statuses, latencies = asyncio.run(concurrent_clients(port, headers))
+    cpu = f"{api_cpu:.0f} us of CPU each" + (f", and {database_cpu:.0f} of PostgreSQL" if database else "")
+    status_summary = ", ".join(f"{count:,} x {status}" for status, count in sorted(statuses.items()))
     print(
-        f"{name:<12}{rate:>8,.0f} events/s, {cpu}, at a load of {load:.1f}; {CLIENTS} clients at once: {told}, ", end=""
+        f"{name:<12}{rate:>8,.0f} events/s, {cpu}, at a load of {load:.1f}; {CLIENTS} clients at once: {status_summary}, ",
+        end="",
     )
-    print(f"p50 {percentile(took, 0.5) * 1000:,.0f} ms, p99 {percentile(took, 0.99) * 1000:,.0f} ms", flush=True)
-    return rate >= BAR and set(statuses) <= {200, 429, 503} and statuses.total() == 10 * CLIENTS
+    print(
+        f"p50 {percentile(latencies, 0.5) * 1000:,.0f} ms, p99 {percentile(latencies, 0.99) * 1000:,.0f} ms", flush=True
+    )
+    return rate >= TARGET_RATE and set(statuses) <= {200, 429, 503} and statuses.total() == 10 * CLIENTS
 
 
 def main() -> int:
@@ -145,9 +148,11 @@ def main() -> int:
         serve(args.serve)
         return 0
     with tempfile.TemporaryDirectory() as folder, benchmark_server(Path(folder)) as server:
-        fine = measure("SQLite", ledger_url(Path(folder) / "l.db"), args.events)
+        sqlite_met = measure("SQLite", ledger_url(Path(folder) / "l.db"), args.events)
         database = int((server.data / "postmaster.pid").read_text().split()[0])
-        return int(not (measure("PostgreSQL", server.url(server.create_database()), args.events, database) and fine))
+        return int(
+            not (measure("PostgreSQL", server.url(server.create_database()), args.events, database) and sqlite_met)
+        )
 
 
 if __name__ == "__main__":

@@ -70,11 +70,16 @@ def rows(redis: str, rabbitmq: str, sqs: str, count: int = 10_000, sqs_count: in
         row = {"work": f"outbox to {name}", "value": rate / noop, "target": MIN_RATIO, "met": rate / noop >= MIN_RATIO}
         results.append({**row, "per_second": round(rate), "noop_per_second": round(noop)})
     environment = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")} | AWS_ENVIRONMENT
-    counted = mock.patch.object(URLLib3Session, "send", autospec=True, side_effect=URLLib3Session.send)
-    with mock.patch.dict(os.environ, environment, clear=True), counted as send:
+    send_patch = mock.patch.object(URLLib3Session, "send", autospec=True, side_effect=URLLib3Session.send)
+    with mock.patch.dict(os.environ, environment, clear=True), send_patch as send:
         drain(sqs_count, "sqs", sqs)
-    each = len(send.call_args_list) / sqs_count
-    row = {"work": "SQS requests per message", "value": each, "target": MAX_REQUESTS, "met": each <= MAX_REQUESTS}
+    requests_per_message = len(send.call_args_list) / sqs_count
+    row = {
+        "work": "SQS requests per message",
+        "value": requests_per_message,
+        "target": MAX_REQUESTS,
+        "met": requests_per_message <= MAX_REQUESTS,
+    }
     return [*results, row]
 
 

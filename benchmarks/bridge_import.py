@@ -64,8 +64,8 @@ def peak_of(pid: int) -> int:
 def report(url: str, messages: int) -> bool:
     """Print both imports and return whether memory stayed flat."""
     small, large = measure(url, messages), measure(url, 10 * messages)
-    for one in (small, large):
-        print(f"{one.messages:>9,} messages {one.peak_mib:>7.1f} MiB {one.messages / one.seconds:>8,.0f}/s")
+    for result in (small, large):
+        print(f"{result.messages:>9,} messages {result.peak_mib:>7.1f} MiB {result.messages / result.seconds:>8,.0f}/s")
     growth = large.peak_mib / small.peak_mib
     print(f"importing 10x as many messages: {growth:.2f}x the memory (target: at most {MAX_GROWTH}x)")
     return growth <= MAX_GROWTH

@@ -30,8 +30,8 @@ Figures = dict[str, Any]
 
 def cpu_seconds() -> float:
     """User and system time of this process."""
-    used = resource.getrusage(resource.RUSAGE_SELF)
-    return used.ru_utime + used.ru_stime
+    usage = resource.getrusage(resource.RUSAGE_SELF)
+    return usage.ru_utime + usage.ru_stime
 
 
 def percentile(samples: Sequence[float], share: float) -> float:
@@ -66,10 +66,10 @@ def copy_of(template: Path) -> Iterator[Path]:
 def assert_all_delivered(path: Path, expected: int) -> None:
     """Every delivery of the ledger ended delivered, each by exactly one recorded attempt."""
     with closing(sqlite3.connect(path)) as conn:
-        found = dict(conn.execute("SELECT disposition, count(*) FROM delivery_state GROUP BY 1").fetchall())
+        state_counts = dict(conn.execute("SELECT disposition, count(*) FROM delivery_state GROUP BY 1").fetchall())
         (attempts,) = conn.execute("SELECT count(*) FROM attempt WHERE outcome = 'delivered'").fetchone()
-    if found != {2: expected} or attempts != expected:
-        raise SystemExit(f"not all delivered: expected {expected}, dispositions {found}, attempts {attempts}")
+    if state_counts != {2: expected} or attempts != expected:
+        raise SystemExit(f"not all delivered: expected {expected}, dispositions {state_counts}, attempts {attempts}")
 
 
 def assert_full(path: Path) -> None:
@@ -119,10 +119,12 @@ def run_child(script: str, role: str, *, timeout_s: float = 300, **options: obje
         elif value is not False:
             command += [f"--{name}", str(value)]
     environment = {**os.environ, SECRET_NAME: SECRET}
-    done = subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=timeout_s, env=environment, check=False)
-    if done.returncode:
-        raise SystemExit(f"{script} {role} failed with status {done.returncode}")
-    lines = done.stdout.strip().splitlines()
+    process = subprocess.run(
+        command, stdout=subprocess.PIPE, text=True, timeout=timeout_s, env=environment, check=False
+    )
+    if process.returncode:
+        raise SystemExit(f"{script} {role} failed with status {process.returncode}")
+    lines = process.stdout.strip().splitlines()
     figures: Figures = json.loads(lines[-1]) if lines else {}
     return figures
 
@@ -164,13 +166,13 @@ class Sink:
         """POSTs received so far."""
         with socket.create_connection(("127.0.0.1", self.port), timeout=5) as conn:
             conn.sendall(b"GET / HTTP/1.1\r\nHost: sink\r\n\r\n")
-            answer = b""
-            while b"\r\n\r\n" not in answer or not answer.rpartition(b"\r\n\r\n")[2]:
+            response = b""
+            while b"\r\n\r\n" not in response or not response.rpartition(b"\r\n\r\n")[2]:
                 piece = conn.recv(4096)
                 if not piece:
                     raise SystemExit("the sink closed the connection")
-                answer += piece
-        return int(answer.rpartition(b"\r\n\r\n")[2])
+                response += piece
+        return int(response.rpartition(b"\r\n\r\n")[2])
 
     def stop(self) -> None:
         """End it: its standard input closes."""

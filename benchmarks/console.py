@@ -31,7 +31,7 @@ from redrive.console import Console
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
 
-BAR_MS = 300
+TARGET_MS = 300
 STATEMENT_MS = 1_000
 SLOWEST = """
     SELECT max_exec_time, query FROM pg_stat_statements WHERE query NOT LIKE '%pg_stat_statements%'
@@ -58,13 +58,13 @@ HALFWAY = (
 
 
 WAITING, IN_DOUBT = 250_000, 2_500
-HERE = re.compile(r'<a class="btn main" href="([^"]*)"')
+REFRESH_LINK = re.compile(r'<a class="btn main" href="([^"]*)"')
 FORM = re.compile(r'<form class="next" method="post" action="([^"]*)">(.*?)</form>', re.DOTALL)
 FIELD = re.compile(r'<input[^>]* name="([^"]*)"[^>]* value="([^"]*)"')
-OWN = {"sec-fetch-site": "same-origin"}
+SAME_ORIGIN = {"sec-fetch-site": "same-origin"}
 
 
-class Look:
+class PageTimer:
     """Somebody who looks at pages, how long they took, and the slowest of the statements that were run for them."""
 
     def __init__(self, app: Redrive) -> None:
@@ -83,17 +83,17 @@ class Look:
         times = []
         for _ in range(7):
             started = time.monotonic()
-            answer = self._browser.get(path)
+            response = self._browser.get(path)
             times.append((time.monotonic() - started) * 1000)
-            assert answer.status_code == 200, path
-        self._took(name or path, median(times))
-        return answer.text
+            assert response.status_code == 200, path
+        self._report_time(name or path, median(times))
+        return response.text
 
     def once(self, path: str, name: str) -> None:
         """Time one request for a page that starts a background query, and then the query."""
         started = time.monotonic()
         response = self._browser.get(path)
-        self._took(name, (time.monotonic() - started) * 1000)
+        self._report_time(name, (time.monotonic() - started) * 1000)
         while 'aria-busy="true"' in response.text:
             time.sleep(0.2)
             response = self._browser.get(response.url)
@@ -105,70 +105,72 @@ class Look:
         started = time.monotonic()
         while 'aria-busy="true"' in page:
             time.sleep(0.2)
-            page = self._browser.get(html.unescape(HERE.findall(page)[-1])).text
+            page = self._browser.get(html.unescape(REFRESH_LINK.findall(page)[-1])).text
         if name:
             print(f"{name:<42}{time.monotonic() - started:>6.1f} s", flush=True)
 
     def press(self, page: str, name: str, **fields: str) -> str:
         """Post the form of a page's next step, and print how long the answer takes."""
-        action, inside = FORM.findall(page)[0]
+        action, form_html = FORM.findall(page)[0]
         started = time.monotonic()
-        answer = self._browser.post(html.unescape(action), data={**dict(FIELD.findall(inside)), **fields}, headers=OWN)
-        self._took(name, (time.monotonic() - started) * 1000)
-        assert answer.status_code == 200, name
-        return answer.text
+        response = self._browser.post(
+            html.unescape(action), data={**dict(FIELD.findall(form_html)), **fields}, headers=SAME_ORIGIN
+        )
+        self._report_time(name, (time.monotonic() - started) * 1000)
+        assert response.status_code == 200, name
+        return response.text
 
-    def _took(self, name: str, taken: float) -> None:
-        over = taken > BAR_MS
-        self.slow += over
-        print(f"{name:<42}{taken:>6.0f} ms{'  over the bar' if over else ''}", flush=True)
-        self._note()
+    def _report_time(self, name: str, elapsed_ms: float) -> None:
+        is_too_slow = elapsed_ms > TARGET_MS
+        self.slow += is_too_slow
+        print(f"{name:<42}{elapsed_ms:>6.0f} ms{'  over the bar' if is_too_slow else ''}", flush=True)
+        self._record_slowest_statement()
 
-    def _note(self) -> None:
+    def _record_slowest_statement(self) -> None:
         """Whatever a statement begins with: pages ask with SELECT and WITH, and what they do may write."""
-        found = None if self._server is None else self._server.execute(SLOWEST).fetchone()
-        if found is not None and (self.slowest is None or found[0] > self.slowest[0]):
-            self.slowest = found
+        statement = None if self._server is None else self._server.execute(SLOWEST).fetchone()
+        if statement is not None and (self.slowest is None or statement[0] > self.slowest[0]):
+            self.slowest = statement
 
     def close(self) -> None:
         if self._server is not None:
             self._server.close()
 
 
-def redrives(app: Redrive, look: Look) -> None:
+def redrives(app: Redrive, timer: PageTimer) -> None:
     """The pages of a plan of all that is dead, and of its release halfway."""
-    page = look.at("/redrives/new?handler=bill", "a new plan, while each is looked at")
-    look.at("/", "/ meanwhile")
-    look.late(page, "until each was")
-    page = look.at("/redrives/new?handler=bill&each=1", "a new plan, when each was")
-    page = look.press(page, "asking for a plan", reason="benchmark", canary="0", halt="100")
-    look.at("/", "/ while it is made")
-    look.late(page, "until it is")
+    page = timer.at("/redrives/new?handler=bill", "a new plan, while each is looked at")
+    timer.at("/", "/ meanwhile")
+    timer.late(page, "until each was")
+    page = timer.at("/redrives/new?handler=bill&each=1", "a new plan, when each was")
+    page = timer.press(page, "asking for a plan", reason="benchmark", canary="0", halt="100")
+    timer.at("/", "/ while it is made")
+    timer.late(page, "until it is")
     (plan,) = app.plans.list()
     page = f"/redrives/{plan.id}"
-    look.at(page, f"a plan of {plan.selected:,}")
+    timer.at(page, f"a plan of {plan.selected:,}")
     with psycopg.connect(app.url) as connection:
         connection.execute("SET LOCAL session_replication_role = replica")
         for statement in HALFWAY:
             connection.execute(statement, {"number": plan.number})
-    look.at(page, "its release, halfway")
-    look.at("/", "/ meanwhile")
+    timer.at(page, "its release, halfway")
+    timer.at("/", "/ meanwhile")
     app.releases.halt(plan.id, reason="benchmark")
-    look.at(page, "the same, halted")
+    timer.at(page, "the same, halted")
 
 
-def outage(app: Redrive, look: Look, target: str) -> None:
+def outage(app: Redrive, timer: PageTimer, target: str) -> None:
     """The pages of a destination that has taken nothing for long: very many wait, and some may have taken effect."""
     waiting = growth_fill.fill(app.url, WAITING, "webhook", destination=target)
     growth_fill.doubt(app.url, waiting[:IN_DOUBT])
     growth_fill.settle(app.url)
     app.operations.pausing.pause(Gate(GateKind.ALL), reason="benchmark")
-    look.at("/deliveries?state=waiting&doubt=1", f"those in doubt, of {WAITING:,} that wait")
-    look.at(f"/deliveries?state=waiting&doubt=1&destination={target}", "the same of a destination")
-    look.at(f"/destinations/{target}", "its page")
+    timer.at("/deliveries?state=waiting&doubt=1", f"those in doubt, of {WAITING:,} that wait")
+    timer.at(f"/deliveries?state=waiting&doubt=1&destination={target}", "the same of a destination")
+    timer.at(f"/destinations/{target}", "its page")
     for action in ("retry", "cancel"):
-        look.once(f"/bulk/{action}?state=waiting&destination={target}", f"preview: {action} {WAITING:,}")
-    look.at("/pauses", "/pauses, with how many are in doubt")
+        timer.once(f"/bulk/{action}?state=waiting&destination={target}", f"preview: {action} {WAITING:,}")
+    timer.at("/pauses", "/pauses, with how many are in doubt")
 
 
 def main() -> int:
@@ -184,18 +186,18 @@ def main() -> int:
             growth_fill.fill(url, args.deliveries - args.dead, "bill", finished=True, destination=target)
             growth_fill.fill(url, args.dead, "bill", dead=True, destination=target)
             growth_fill.settle(url)
-            look = Look(app)
+            timer = PageTimer(app)
             for name, path in pages(app, target).items():
-                look.late(look.at(path, name))
-            look.once("/bulk/discard?handler=bill", f"preview: discard {args.dead:,}")
-            redrives(app, look)
-            outage(app, look, target)
-            look.close()
-    if look.slowest is not None:
-        taken, query = look.slowest
-        look.slow += taken > STATEMENT_MS
-        print(f"{'slowest statement':<42}{taken:>6.0f} ms: {' '.join(query.split())[:60]}")
-    return 1 if look.slow else 0
+                timer.late(timer.at(path, name))
+            timer.once("/bulk/discard?handler=bill", f"preview: discard {args.dead:,}")
+            redrives(app, timer)
+            outage(app, timer, target)
+            timer.close()
+    if timer.slowest is not None:
+        elapsed_ms, query = timer.slowest
+        timer.slow += elapsed_ms > STATEMENT_MS
+        print(f"{'slowest statement':<42}{elapsed_ms:>6.0f} ms: {' '.join(query.split())[:60]}")
+    return 1 if timer.slow else 0
 
 
 if __name__ == "__main__":

@@ -17,13 +17,13 @@ def pages(app: Redrive, destination: str) -> dict[str, str]:
         *("/pauses", "/help", "/errors", "/deliveries?state=dead&error=KeyError"),
         "/deliveries?state=dead&location=shop/billing.py",
     ]
-    dead = app.operations.dead_letters(limit=1).items[0].delivery
-    done = app.operations.search(DeliveryFilter(dispositions=[Disposition.DELIVERED]), limit=1).items[0].id
+    dead_id = app.operations.dead_letters(limit=1).items[0].delivery
+    delivered_id = app.operations.search(DeliveryFilter(dispositions=[Disposition.DELIVERED]), limit=1).items[0].id
     return {path: path for path in paths} | {
         "deliveries to a destination": f"/deliveries?destination={destination}",
-        "a dead delivery": f"/deliveries/{dead}",
-        "the same as JSON": f"/deliveries/{dead}.json",
-        "a delivery that was delivered": f"/deliveries/{done}",
+        "a dead delivery": f"/deliveries/{dead_id}",
+        "the same as JSON": f"/deliveries/{dead_id}.json",
+        "a delivery that was delivered": f"/deliveries/{delivered_id}",
         "a destination": f"/destinations/{destination}",
         "a destination's settings": f"/destinations/{destination}/settings",
     }

@@ -61,15 +61,15 @@ def ours(arguments: argparse.Namespace) -> Figures:
 
 
 def measure(app: Any, arguments: argparse.Namespace) -> Figures:
-    cpu, begun = cpu_seconds(), time.perf_counter()
+    cpu, started_at = cpu_seconds(), time.perf_counter()
     app.run(until_idle=True)
-    took, cpu = time.perf_counter() - begun, cpu_seconds() - cpu
+    elapsed_s, cpu = time.perf_counter() - started_at, cpu_seconds() - cpu
     app.close()
     assert_all_delivered(arguments.file, arguments.count)
     assert_full(arguments.file)
     if arguments.check:
         assert_verified(arguments.file)
-    return {"value": arguments.count / took, "cpu_us": cpu / arguments.count * 1e6}
+    return {"value": arguments.count / elapsed_s, "cpu_us": cpu / arguments.count * 1e6}
 
 
 def _huey(arguments: argparse.Namespace, *, fsync: bool) -> tuple[Any, Any, threading.Event]:
@@ -77,16 +77,16 @@ def _huey(arguments: argparse.Namespace, *, fsync: bool) -> tuple[Any, Any, thre
 
     logging.disable(logging.CRITICAL)
     huey = SqliteHuey("bench", filename=str(arguments.file), fsync=fsync, results=False)
-    done = threading.Event()
-    left = [arguments.count]
+    finished = threading.Event()
+    remaining = [arguments.count]
 
     @huey.task()
     def noop(n: int) -> None:
-        left[0] -= 1
-        if not left[0]:
-            done.set()
+        remaining[0] -= 1
+        if not remaining[0]:
+            finished.set()
 
-    return huey, noop, done
+    return huey, noop, finished
 
 
 def fill_peer(arguments: argparse.Namespace) -> None:
@@ -98,19 +98,19 @@ def fill_peer(arguments: argparse.Namespace) -> None:
 
 
 def peer(arguments: argparse.Namespace) -> Figures:
-    huey, _, done = _huey(arguments, fsync=True)
+    huey, _, finished = _huey(arguments, fsync=True)
     consumer = huey.create_consumer(
         workers=1, periodic=False, initial_delay=0.01, max_delay=0.1, check_worker_health=False
     )
-    cpu, begun = cpu_seconds(), time.perf_counter()
+    cpu, started_at = cpu_seconds(), time.perf_counter()
     consumer.start()
-    if not done.wait(240):
+    if not finished.wait(240):
         raise SystemExit("huey did not finish")
-    took, cpu = time.perf_counter() - begun, cpu_seconds() - cpu
+    elapsed_s, cpu = time.perf_counter() - started_at, cpu_seconds() - cpu
     consumer.stop(graceful=True)
     if huey.pending_count():
         raise SystemExit("huey left jobs behind")
-    return {"value": arguments.count / took, "cpu_us": cpu / arguments.count * 1e6}
+    return {"value": arguments.count / elapsed_s, "cpu_us": cpu / arguments.count * 1e6}
 
 
 if __name__ == "__main__":

@@ -88,7 +88,7 @@ def main() -> int:
             for _, work in itertools.product(range(options.runs), runs):
                 with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
                     runs[work].append(process.submit(drain, new_url(), work, options.jobs).result(600))
-        medians = {work: [median(column) for column in zip(*found, strict=True)] for work, found in runs.items()}
+        medians = {work: [median(column) for column in zip(*samples, strict=True)] for work, samples in runs.items()}
         for work, (rate, cpu) in medians.items():
             ratio = rate / medians["successes"][0]
             missed |= ratio < REQUIRED

@@ -39,7 +39,7 @@ class Load:
 
     @property
     def count(self) -> int:
-        return sum(tenants * each for _, tenants, each in self.parts)
+        return sum(tenants * jobs_per_tenant for _, tenants, jobs_per_tenant in self.parts)
 
     @property
     def tenants(self) -> int:
@@ -47,9 +47,11 @@ class Load:
 
     def jobs(self) -> Iterator[str]:
         """The tenant of each job, in the order in which they are enqueued."""
-        for prefix, tenants, each in self.parts:
+        for prefix, tenants, jobs_per_tenant in self.parts:
             names = [f"{prefix}{number}" for number in range(tenants)]
-            yield from (name for name in names for _ in range(each)) if self.blocks else names * each
+            yield from (
+                (name for name in names for _ in range(jobs_per_tenant)) if self.blocks else names * jobs_per_tenant
+            )
 
     def fill(self, app: Redrive) -> None:
         """Make the ledger, and put everything on it. The application has a handler ``noop``."""
@@ -72,19 +74,19 @@ class Load:
 def loads(scale: float) -> dict[str, Load]:
     """All of them; at a ``scale`` below 1 smaller, to see that it works."""
 
-    def some(number: int) -> int:
+    def scaled(number: int) -> int:
         return max(1, round(number * scale))
 
     return {
         load.name: load
         for load in (
-            Load("1_flow", (("t", 1, some(100_000)),)),
-            Load("100_flows", (("t", 100, some(1000)),), blocks=False),
-            Load("10000_flows", (("t", some(10_000), 10),), blocks=False),
-            Load("100_blocks", (("t", 100, some(1000)),)),
-            Load("10000_blocks", (("t", some(10_000), 10),)),
-            Load("whale", ((WHALE, 1, some(200_000)), ("t", some(1000), 20))),
-            Load("weights", (("t", 3, some(10_000)),), (3, 1, 1)),
+            Load("1_flow", (("t", 1, scaled(100_000)),)),
+            Load("100_flows", (("t", 100, scaled(1000)),), blocks=False),
+            Load("10000_flows", (("t", scaled(10_000), 10),), blocks=False),
+            Load("100_blocks", (("t", 100, scaled(1000)),)),
+            Load("10000_blocks", (("t", scaled(10_000), 10),)),
+            Load("whale", ((WHALE, 1, scaled(200_000)), ("t", scaled(1000), 20))),
+            Load("weights", (("t", 3, scaled(10_000)),), (3, 1, 1)),
         )
     }
 
@@ -95,18 +97,18 @@ def jain(served: Iterable[int], tenants: int) -> float:
     return sum(counts) ** 2 / (tenants * sum(count * count for count in counts))
 
 
-def told(load: Load, order: Sequence[str], scale: float) -> dict[str, float]:
+def fairness_figures(load: Load, order: Sequence[str], scale: float) -> dict[str, float]:
     """What the order of the tenants served says: ``jain``, ``small`` (the share of small tenants' jobs that were among
     the first), and ``off``, how far the worst tenant is from its weight's share.
     """
     window = Counter(order[: max(1, round(WINDOW * scale))])
-    found = {"jain": jain(window.values(), load.tenants)}
-    small = load.count - sum(each for prefix, _, each in load.parts if prefix == WHALE)
-    if small < load.count:
+    figures = {"jain": jain(window.values(), load.tenants)}
+    small_jobs = load.count - sum(jobs_per_tenant for prefix, _, jobs_per_tenant in load.parts if prefix == WHALE)
+    if small_jobs < load.count:
         first = order[: round(FIRST_SHARE * load.count)]
-        found["small"] = sum(1 for tenant in first if not tenant.startswith(WHALE)) / small
+        figures["small"] = sum(1 for tenant in first if not tenant.startswith(WHALE)) / small_jobs
     if load.weights:
-        due = {f"{load.parts[0][0]}{number}": weight for number, weight in enumerate(load.weights)}
-        unit = sum(window.values()) / sum(due.values())
-        found["off"] = max(abs(window[tenant] / (weight * unit) - 1) for tenant, weight in due.items())
-    return found
+        weights = {f"{load.parts[0][0]}{number}": weight for number, weight in enumerate(load.weights)}
+        unit = sum(window.values()) / sum(weights.values())
+        figures["off"] = max(abs(window[tenant] / (weight * unit) - 1) for tenant, weight in weights.items())
+    return figures

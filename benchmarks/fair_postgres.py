@@ -13,7 +13,7 @@ from pathlib import Path
 import postgres_ours
 import psycopg
 from common import Figures
-from fair_loads import Load, told
+from fair_loads import Load, fairness_figures
 from psycopg import sql
 from psycopg.conninfo import conninfo_to_dict
 
@@ -26,7 +26,7 @@ ORDER = """
     ORDER BY a.started_at, a.worker, a.seq
 """
 CLAIMS = "SELECT count(*) FROM (SELECT DISTINCT started_at, worker FROM redrive.attempt) a"
-ASKED = """
+CLAIM_CALLS = """
     SELECT sum(s.calls) FROM pg_stat_statements s JOIN pg_database d ON d.oid = s.dbid
     WHERE d.datname = current_database() AND s.query LIKE '%reserve_2(%'
 """
@@ -63,8 +63,8 @@ def _copy(server: str, name: str) -> Iterator[str]:
         drop = sql.SQL("DROP DATABASE IF EXISTS {} WITH (FORCE)").format(sql.Identifier(RUN))
         conn.execute(drop)
         # By files: nothing of it is in the write-ahead log when the clock starts.
-        how = " STRATEGY FILE_COPY" if conn.info.server_version >= 150_000 else ""
-        copy = sql.SQL("CREATE DATABASE {} TEMPLATE {}" + how)
+        strategy = " STRATEGY FILE_COPY" if conn.info.server_version >= 150_000 else ""
+        copy = sql.SQL("CREATE DATABASE {} TEMPLATE {}" + strategy)
         conn.execute(copy.format(sql.Identifier(RUN), sql.Identifier(name)))
         try:
             yield _url(server, RUN)
@@ -96,8 +96,8 @@ def run(
         with psycopg.connect(url, autocommit=True) as conn:
             order = [tenant for (tenant,) in conn.execute(ORDER)]
             (claims,) = conn.execute(CLAIMS).fetchone() or (0,)
-            asked = None
+            claim_calls = None
             if conn.execute("SELECT to_regclass('pg_stat_statements')").fetchone() != (None,):
-                (asked,) = conn.execute(ASKED).fetchone() or (None,)
-        empty = None if asked is None else int(asked) - claims
-        return {**figures, **told(load, order, scale), "slots": slots, "claims": claims, "empty": empty}
+                (claim_calls,) = conn.execute(CLAIM_CALLS).fetchone() or (None,)
+        empty = None if claim_calls is None else int(claim_calls) - claims
+        return {**figures, **fairness_figures(load, order, scale), "slots": slots, "claims": claims, "empty": empty}

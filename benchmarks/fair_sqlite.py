@@ -24,7 +24,7 @@ from common import (
     ledger_url,
     settle,
 )
-from fair_loads import loads, told
+from fair_loads import fairness_figures, loads
 
 from redrive import Redrive
 from redrive.domain.ports import ClaimResult, LaneDemand
@@ -51,26 +51,26 @@ def first_in_first_out(
     solo: bool,
 ) -> ClaimResult:
     """In the place of ``redrive.ledger.sqlite.reserve.reserve``."""
-    want = 0 if solo else sum(wants)
-    found: list[tuple[list[Any], bytes]] = []
+    limit = 0 if solo else sum(wants)
+    rows: list[tuple[list[Any], bytes]] = []
     tx.conn.text_factory = bytes
     try:
         for route, priority in ((route, priority) for route in routes for priority in range(4)):
-            if len(found) < want:
-                table, payloads = tx.rows(FIFO, (route, priority, now, want - len(found)))[0]
+            if len(rows) < limit:
+                table, payloads = tx.rows(FIFO, (route, priority, now, limit - len(rows)))[0]
                 end = 0
                 for row in json.loads(table.decode()):
                     begin, end = end, end + row[15]
-                    found.append((row, payloads[begin:end]))
+                    rows.append((row, payloads[begin:end]))
     finally:
         tx.conn.text_factory = str
-    if found:
-        seqs = json.dumps([row[0] for row, _ in found])
-        if tx.run(sql("reserve_update"), (seqs, now, worker, now + lease_us)) != len(found):
+    if rows:
+        seqs = json.dumps([row[0] for row, _ in rows])
+        if tx.run(sql("reserve_update"), (seqs, now, worker, now + lease_us)) != len(rows):
             raise SystemExit("fifo_sqlite.sql selected what cannot be reserved")
     return ClaimResult(
-        [reserving._lease(row, payload, now, now + lease_us) for row, payload in found],
-        [now - row[-1] for row, _ in found],
+        [reserving._lease(row, payload, now, now + lease_us) for row, payload in rows],
+        [now - row[-1] for row, _ in rows],
     )
 
 
@@ -93,19 +93,19 @@ def fill(arguments: argparse.Namespace) -> Figures | None:
 
 def drain(arguments: argparse.Namespace) -> Figures:
     load = loads(arguments.scale)[arguments.load]
-    asked = 0
+    claim_calls = 0
     reserve = first_in_first_out if arguments.role == "fifo" else reserving.reserve
 
-    def counted(*given: Any, **options: Any) -> ClaimResult:
-        nonlocal asked
-        asked += 1
-        return reserve(*given, **options)
+    def counted(*args: Any, **options: Any) -> ClaimResult:
+        nonlocal claim_calls
+        claim_calls += 1
+        return reserve(*args, **options)
 
     reserving.reserve = counted
     app = application(arguments)
-    cpu, begun = cpu_seconds(), time.perf_counter()
+    cpu, started_at = cpu_seconds(), time.perf_counter()
     app.run(until_idle=True)
-    took, cpu = time.perf_counter() - begun, cpu_seconds() - cpu
+    elapsed_s, cpu = time.perf_counter() - started_at, cpu_seconds() - cpu
     app.close()
     assert_all_delivered(arguments.file, load.count)
     assert_full(arguments.file)
@@ -115,12 +115,12 @@ def drain(arguments: argparse.Namespace) -> Figures:
         order = [tenant for (tenant,) in conn.execute(ORDER)]
         (claims,) = conn.execute(CLAIMS).fetchone()
     return {
-        "value": load.count / took,
+        "value": load.count / elapsed_s,
         "cpu_us": cpu / load.count * 1e6,
-        **told(load, order, arguments.scale),
+        **fairness_figures(load, order, arguments.scale),
         "slots": arguments.slots,
         "claims": claims,
-        "empty": asked - claims,
+        "empty": claim_calls - claims,
     }
 
 

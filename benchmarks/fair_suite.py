@@ -22,7 +22,7 @@ from fair_loads import Load, loads
 
 SLOTS = {"postgres": 1000, "sqlite": 500}
 """As in the drain benchmarks. At a smaller scale fewer, so that there are as many claims."""
-LEAST_SLOTS = 40
+MIN_SLOTS = 40
 FAIR, FIFO, FOUR = "fair", "fifo", "fair_4"
 """Sides: one worker process with either claim, and four with the fair one."""
 SIDES = {FAIR: "fair, 1 process", FIFO: "FIFO, the same engine", FOUR: "fair, 4 processes"}
@@ -40,11 +40,11 @@ class Bar:
         return (self.least is None or value >= self.least) and (self.most is None or value <= self.most)
 
     def __str__(self) -> str:
-        name = WORDS[self.figure]
+        name = FIGURE_LABELS[self.figure]
         return f"{name} >= {self.least:g}" if self.least is not None else f"{name} <= {self.most:g}"
 
 
-WORDS = {
+FIGURE_LABELS = {
     "ratio": "ratio",
     "jain": "Jain",
     "small": "small tenants in the first 15%",
@@ -86,8 +86,8 @@ BENCHMARKS = (
     Fairness("fair_whale", "postgres", "whale", (Bar("ratio", 0.8), JAIN, Bar("small", 1.0))),
     Fairness("fair_weights", "postgres", "weights", (Bar("off", most=0.05), Bar("off_4", most=0.05)), FAIR, FOUR),
     *(
-        Fairness(f"fair_sqlite_{load}", "sqlite", load, (Bar("ratio", 0.7), *more))
-        for load, more in (
+        Fairness(f"fair_sqlite_{load}", "sqlite", load, (Bar("ratio", 0.7), *extra_bars))
+        for load, extra_bars in (
             ("1_flow", ()),
             ("100_flows", (JAIN,)),
             ("10000_flows", (JAIN,)),
@@ -97,7 +97,7 @@ BENCHMARKS = (
         )
     ),
 )
-NAMES = tuple(one.name for one in BENCHMARKS)
+NAMES = tuple(benchmark.name for benchmark in BENCHMARKS)
 
 
 class Suite:
@@ -116,41 +116,44 @@ class Suite:
         from postgres_server import benchmark_server  # it says where the tests' services are
         from tests.services.needs import Missing
 
-        chosen = [one for one in BENCHMARKS if one.name in names]
+        selected = [benchmark for benchmark in BENCHMARKS if benchmark.name in names]
         results: dict[str, dict[str, Any]] = {}
         with ExitStack() as stack:
             try:
                 url = ""
-                if any(one.ledger == "postgres" for one in chosen):
-                    url = stack.enter_context(benchmark_server(self._place())).url()
-                for key in dict.fromkeys((one.ledger, one.load) for one in chosen):
-                    mine = [one for one in chosen if (one.ledger, one.load) == key]
-                    sides = [side for side in SIDES if any(side in one.sides for one in mine)]
-                    runs = self._group(*key, sides, url)
-                    results |= {one.name: record(one, runs, self._loads[one.load]) for one in mine}
+                if any(benchmark.ledger == "postgres" for benchmark in selected):
+                    url = stack.enter_context(benchmark_server(self._server_folder())).url()
+                for key in dict.fromkeys((benchmark.ledger, benchmark.load) for benchmark in selected):
+                    load_benchmarks = [benchmark for benchmark in selected if (benchmark.ledger, benchmark.load) == key]
+                    sides = [side for side in SIDES if any(side in benchmark.sides for benchmark in load_benchmarks)]
+                    runs = self._measure_load(*key, sides, url)
+                    results |= {
+                        benchmark.name: record(benchmark, runs, self._loads[benchmark.load])
+                        for benchmark in load_benchmarks
+                    }
             except (Missing, PeerFailed) as error:
                 raise SystemExit(str(error)) from None
         return {name: results[name] for name in NAMES if name in results}
 
-    def _place(self) -> Path:
+    def _server_folder(self) -> Path:
         """A folder for a server of its own, which may run as another user."""
         folder = self._folder / "fair"
         folder.mkdir()
         self._folder.chmod(self._folder.stat().st_mode | 0o011)
         return folder
 
-    def _group(self, ledger: str, name: str, sides: Sequence[str], url: str) -> dict[str, list[Figures]]:
+    def _measure_load(self, ledger: str, name: str, sides: Sequence[str], url: str) -> dict[str, list[Figures]]:
         """Every side of a load, in turn."""
         load = self._loads[name]
-        slots = self._arguments.slots or max(LEAST_SLOTS, round(SLOTS[ledger] * min(1.0, self._scale)))
+        slots = self._arguments.slots or max(MIN_SLOTS, round(SLOTS[ledger] * min(1.0, self._scale)))
         runs: dict[str, list[Figures]] = {side: [] for side in sides}
         filled = self._on_postgres(load, slots, url) if ledger == "postgres" else self._on_sqlite(load, slots)
         with filled as drain:
             for number in range(self._runs):
                 for side in sides:
                     runs[side].append(drain(side))
-                said = ", ".join(f"{side} {found[-1]['value']:,.6g}" for side, found in runs.items())
-                print(f"  {ledger} {name} {number + 1}/{self._runs}: {said}", file=sys.stderr, flush=True)
+                summary = ", ".join(f"{side} {side_runs[-1]['value']:,.6g}" for side, side_runs in runs.items())
+                print(f"  {ledger} {name} {number + 1}/{self._runs}: {summary}", file=sys.stderr, flush=True)
         return runs
 
     @contextmanager
@@ -181,13 +184,13 @@ class Suite:
         template.unlink()
 
 
-def _worst(found: Sequence[Figures]) -> dict[str, float]:
+def _worst(runs: Sequence[Figures]) -> dict[str, float]:
     """The worst of what the order of service says, and how many claims there were in the median."""
-    figures = {key: choose(run[key] for run in found) for key, choose in WORST.items() if key in found[0]}
-    figures["claims"] = median(run["claims"] for run in found)
-    if found[0]["empty"] is not None:
-        figures["empty"] = median(run["empty"] for run in found)
-        figures["empty_share"] = max(run["empty"] / (run["claims"] + run["empty"]) for run in found)
+    figures = {key: choose(run[key] for run in runs) for key, choose in WORST.items() if key in runs[0]}
+    figures["claims"] = median(run["claims"] for run in runs)
+    if runs[0]["empty"] is not None:
+        figures["empty"] = median(run["empty"] for run in runs)
+        figures["empty_share"] = max(run["empty"] / (run["claims"] + run["empty"]) for run in runs)
     return figures
 
 
@@ -196,19 +199,25 @@ def _cpu_us(run: Figures) -> float:
     return float(run["cpu_us"] + run.get("server_cpu_us", 0.0))
 
 
-def record(one: Fairness, runs: dict[str, list[Figures]], load: Load) -> dict[str, Any]:
+def record(benchmark: Fairness, runs: dict[str, list[Figures]], load: Load) -> dict[str, Any]:
     """What a benchmark came to."""
-    ours, peer = runs[one.ours], runs[one.peer]
-    rate, other = median(run["value"] for run in ours), median(run["value"] for run in peer)
-    mine, theirs = _worst(ours), _worst(peer)
-    values = {"ratio": rate / other, **mine, **{f"{key}_4": value for key, value in theirs.items() if one.peer == FOUR}}
-    bars = [{"bar": str(bar), "value": values[bar.figure], "met": bar.met(values[bar.figure])} for bar in one.bars]
+    ours, peer = runs[benchmark.ours], runs[benchmark.peer]
+    rate, peer_rate = median(run["value"] for run in ours), median(run["value"] for run in peer)
+    our_worst, peer_worst = _worst(ours), _worst(peer)
+    values = {
+        "ratio": rate / peer_rate,
+        **our_worst,
+        **{f"{key}_4": value for key, value in peer_worst.items() if benchmark.peer == FOUR},
+    }
+    bars = [
+        {"bar": str(bar), "value": values[bar.figure], "met": bar.met(values[bar.figure])} for bar in benchmark.bars
+    ]
     return {
         "ours": rate,
-        "peer": other,
-        "peer_name": SIDES[one.peer],
-        "ours_name": SIDES[one.ours],
-        "ratio": rate / other,
+        "peer": peer_rate,
+        "peer_name": SIDES[benchmark.peer],
+        "ours_name": SIDES[benchmark.ours],
+        "ratio": rate / peer_rate,
         "unit": "jobs/s",
         "slots": ours[0]["slots"],
         "count": load.count,
@@ -216,8 +225,8 @@ def record(one: Fairness, runs: dict[str, list[Figures]], load: Load) -> dict[st
         "bar": ", ".join(bar["bar"] for bar in bars),
         "bars": bars,
         "met": all(bar["met"] for bar in bars),
-        **mine,
-        **{f"peer_{key}": value for key, value in theirs.items()},
+        **our_worst,
+        **{f"peer_{key}": value for key, value in peer_worst.items()},
         "cpu_us": median(map(_cpu_us, ours)),
         "peer_cpu_us": median(map(_cpu_us, peer)),
         "runs": {"ours": [run["value"] for run in ours], "peer": [run["value"] for run in peer]},
@@ -242,35 +251,35 @@ def show(results: dict[str, dict[str, Any]], about: dict[str, str], runs: int) -
     console = Console(width=None if sys.stdout.isatty() else 200)
     console.print(", ".join(f"{name} {value}" for name, value in about.items()), highlight=False)
     table = Table(title=f"fairness, the whole ledger on: rates are medians of {runs}, the rest is the worst run's")
-    left = ("benchmark", "ours", "against", "bars")
+    left_aligned = ("benchmark", "ours", "against", "bars")
     for name in ("benchmark", "ours", "jobs/s", "against", "jobs/s", "ratio", "Jain", "small first", "off weight"):
-        table.add_column(name, justify="left" if name in left else "right")
+        table.add_column(name, justify="left" if name in left_aligned else "right")
     for name in ("claims (empty)", "CPU us", "bars"):
-        table.add_column(name, justify="left" if name in left else "right")
-    for name, one in results.items():
+        table.add_column(name, justify="left" if name in left_aligned else "right")
+    for name, result in results.items():
         table.add_row(
             name,
-            one["ours_name"],
-            f"{one['ours']:,.0f}",
-            one["peer_name"],
-            f"{one['peer']:,.0f}",
-            f"{one['ratio']:.2f}",
-            _both(one, "jain", "{:.3f}") if one["tenants"] > 1 else "-",
-            _both(one, "small", "{:.0%}"),
-            _both(one, "off", "{:.1%}"),
-            f"{_claims(one, '')} / {_claims(one, 'peer_')}",
-            _both(one, "cpu_us", "{:.1f}"),
+            result["ours_name"],
+            f"{result['ours']:,.0f}",
+            result["peer_name"],
+            f"{result['peer']:,.0f}",
+            f"{result['ratio']:.2f}",
+            _format_pair(result, "jain", "{:.3f}") if result["tenants"] > 1 else "-",
+            _format_pair(result, "small", "{:.0%}"),
+            _format_pair(result, "off", "{:.1%}"),
+            f"{_claims(result, '')} / {_claims(result, 'peer_')}",
+            _format_pair(result, "cpu_us", "{:.1f}"),
             "; ".join(
-                f"{bar['bar']}: {'[green]met[/green]' if bar['met'] else '[red]MISSED[/red]'}" for bar in one["bars"]
+                f"{bar['bar']}: {'[green]met[/green]' if bar['met'] else '[red]MISSED[/red]'}" for bar in result["bars"]
             ),
         )
     console.print(table)
 
 
-def _both(one: dict[str, Any], key: str, form: str) -> str:
-    return f"{form.format(one[key])} / {form.format(one['peer_' + key])}" if key in one else "-"
+def _format_pair(result: dict[str, Any], key: str, form: str) -> str:
+    return f"{form.format(result[key])} / {form.format(result['peer_' + key])}" if key in result else "-"
 
 
-def _claims(one: dict[str, Any], prefix: str) -> str:
-    empty = one.get(f"{prefix}empty")
-    return f"{one[f'{prefix}claims']:,.0f}" + ("" if empty is None else f" ({empty:,.0f})")
+def _claims(result: dict[str, Any], prefix: str) -> str:
+    empty = result.get(f"{prefix}empty")
+    return f"{result[f'{prefix}claims']:,.0f}" + ("" if empty is None else f" ({empty:,.0f})")

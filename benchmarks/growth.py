@@ -63,8 +63,8 @@ class Growth:
         self._scale = scale
         self._slots = slots
 
-    def _count(self, count: int, least: int = 2_000) -> int:
-        return max(least, int(count * self._scale))
+    def _count(self, count: int, minimum: int = 2_000) -> int:
+        return max(minimum, int(count * self._scale))
 
     def _database(self) -> str:
         name = self._server.create_database()
@@ -84,7 +84,7 @@ class Growth:
         with pinned(url):
             return drain(url, numbers, self._slots)
 
-    def _empty(self, count: int, *, settle: bool = True, pin: bool = False) -> Drained:
+    def _drain_empty_ledger(self, count: int, *, settle: bool = True, pin: bool = False) -> Drained:
         """A drain of a ledger that has nothing else."""
         url = self._database()
         try:
@@ -96,16 +96,16 @@ class Growth:
         """Beside a million of another handler's and a million for tomorrow; and beside five million finished ones."""
         count = self._count(100_000)
         waiting, finished = self._database(), self._database()
-        _say(f"filling: {self._count(1_000_000):,} waiting twice, {self._count(5_000_000):,} finished")
+        _log(f"filling: {self._count(1_000_000):,} waiting twice, {self._count(5_000_000):,} finished")
         growth_fill.fill(waiting, self._count(1_000_000), "other")
         growth_fill.fill(waiting, self._count(1_000_000), "noop", delay_us=growth_fill.DAY_US)
         growth_fill.fill(finished, self._count(5_000_000), "noop", finished=True)
         rates: dict[str, list[float]] = {"empty": [], "waiting": [], "finished": []}
         for _ in range(self._runs):
-            rates["empty"].append(self._empty(count).rate)
+            rates["empty"].append(self._drain_empty_ledger(count).rate)
             rates["waiting"].append(self._drain(waiting, count).rate)
             rates["finished"].append(self._drain(finished, count).rate)
-            _say(", ".join(f"{name} {found[-1]:,.0f}/s" for name, found in rates.items()))
+            _log(", ".join(f"{name} {samples[-1]:,.0f}/s" for name, samples in rates.items()))
         self._drop(waiting)
         self._drop(finished)
         empty = median(rates["empty"])
@@ -117,13 +117,22 @@ class Growth:
     def pinned(self) -> list[Row]:
         """The last fifth of 200,000, with a transaction open all the time and without."""
         count = self._count(200_000, 10_000)
-        held: list[float] = []
-        free: list[float] = []
+        pinned_rates: list[float] = []
+        unpinned_rates: list[float] = []
         for _ in range(self._runs):
-            free.append(self._empty(count).tail_rate(0.2))
-            held.append(self._empty(count, pin=True).tail_rate(0.2))
-            _say(f"last fifth: unpinned {free[-1]:,.0f}/s, pinned {held[-1]:,.0f}/s")
-        return [Row("pinned xmin, last 20%", median(held), median(free), "jobs/s, against unpinned", 0.7, runs=held)]
+            unpinned_rates.append(self._drain_empty_ledger(count).tail_rate(0.2))
+            pinned_rates.append(self._drain_empty_ledger(count, pin=True).tail_rate(0.2))
+            _log(f"last fifth: unpinned {unpinned_rates[-1]:,.0f}/s, pinned {pinned_rates[-1]:,.0f}/s")
+        return [
+            Row(
+                "pinned xmin, last 20%",
+                median(pinned_rates),
+                median(unpinned_rates),
+                "jobs/s, against unpinned",
+                0.7,
+                runs=pinned_rates,
+            )
+        ]
 
     def plans(self) -> list[Row]:
         """Never analysed; analysed while empty; grown under a worker that goes on, from nothing or from a hundredth."""
@@ -131,23 +140,25 @@ class Growth:
         names = ("fresh", "analysed while empty", "grown from empty", "grown 100x", "vacuumed")
         rates: dict[str, list[float]] = {name: [] for name in names}
         for _ in range(self._runs):
-            rates["fresh"].append(self._empty(count, settle=False).rate)
+            rates["fresh"].append(self._drain_empty_ledger(count, settle=False).rate)
             url = self._database()
             _execute(url, "ANALYZE")
             rates["analysed while empty"].append(self._drain(url, count, settle=False).rate)
             self._drop(url)
-            rates["grown from empty"].append(self._grown(count, BEGINNING, vacuum=False)[0])
-            for name, rate in zip(names[-2:], self._grown(count, self._count(10_000, 500), vacuum=True), strict=True):
+            rates["grown from empty"].append(self._rates_after_growth(count, BEGINNING, vacuum=False)[0])
+            for name, rate in zip(
+                names[-2:], self._rates_after_growth(count, self._count(10_000, 500), vacuum=True), strict=True
+            ):
                 rates[name].append(rate)
-            _say(", ".join(f"{name} {found[-1]:,.0f}/s" for name, found in rates.items()))
-        medians = {name: median(found) for name, found in rates.items()}
+            _log(", ".join(f"{name} {samples[-1]:,.0f}/s" for name, samples in rates.items()))
+        medians = {name: median(samples) for name, samples in rates.items()}
         best = max(medians.values())
         return [
             Row(f"plans: {name}", medians[name], best, "jobs/s, against the best state", 0.9, runs=rates[name])
             for name in names
         ]
 
-    def _grown(self, count: int, small: int, *, vacuum: bool) -> tuple[float, ...]:
+    def _rates_after_growth(self, count: int, small: int, *, vacuum: bool) -> tuple[float, ...]:
         """Rates once the ledger has grown to a million, and with ``vacuum`` once it is vacuumed as well.
 
         The worker's plans are made while there are ``small``, and nothing makes it plan anew: it keeps its connections,
@@ -157,21 +168,21 @@ class Growth:
         _execute(url, "ANALYZE")
         for table in ("delivery", "delivery_state", "attempt", "identity"):
             _execute(url, f"ALTER TABLE redrive.{table} SET (autovacuum_enabled = false)")
-        with worker(url, self._slots) as one:
-            one.drain(growth_fill.fill(url, small, "noop"))
+        with worker(url, self._slots) as process:
+            process.drain(growth_fill.fill(url, small, "noop"))
             if vacuum:
                 _execute(url, "ANALYZE")
-                one.drain(growth_fill.fill(url, small, "noop"))
-            with one.stopped():
+                process.drain(growth_fill.fill(url, small, "noop"))
+            with process.stopped():
                 grown = growth_fill.fill(url, self._count(1_000_000, 50_000), "noop")
                 _execute(url, "CHECKPOINT")
-            rates = [one.drain(grown[:count]).rate]
+            rates = [process.drain(grown[:count]).rate]
             if vacuum:
-                with one.stopped():
+                with process.stopped():
                     _execute(url, "VACUUM (ANALYZE)")
                     _execute(url, "CHECKPOINT")
                 # What it took before it was stopped is not of the vacuumed ledger.
-                rates.append(one.drain(grown[one.closed_of(grown) + 2 * self._slots :][:count]).rate)
+                rates.append(process.drain(grown[process.closed_of(grown) + 2 * self._slots :][:count]).rate)
         self._drop(url)
         return tuple(rates)
 
@@ -184,7 +195,7 @@ class Growth:
         drained = drain(url, numbers, self._slots, sample=True)
         self._drop(url)
         first, middle, last = rss_thirds(drained.rss)
-        _say(f"resident: {first:.1f}, {middle:.1f}, {last:.1f} MiB by thirds, at {drained.rate:,.0f}/s")
+        _log(f"resident: {first:.1f}, {middle:.1f}, {last:.1f} MiB by thirds, at {drained.rate:,.0f}/s")
         return [Row("worker's memory, last third", last, first, "MiB, against the first third", 1.1, at_most=True)]
 
 
@@ -201,7 +212,7 @@ def _execute(url: str, statement: str) -> None:
         conn.execute(statement.encode())
 
 
-def _say(text: str) -> None:
+def _log(text: str) -> None:
     print(f"  {text}", file=sys.stderr, flush=True)
 
 
@@ -240,7 +251,7 @@ def main() -> int:
         growth = Growth(server, arguments.runs, arguments.scale, arguments.slots)
         for name, scenario in SCENARIOS.items():
             if arguments.only is None or name in arguments.only:
-                _say(name)
+                _log(name)
                 rows += scenario(growth)
     show(rows, f"PostgreSQL, one worker process, {arguments.slots} slots; medians of {arguments.runs}")
     record: dict[str, Any] = {

@@ -109,11 +109,11 @@ def worker(url: str, slots: int) -> Iterator[WorkerProcess]:
 
 def drain(url: str, numbers: range, slots: int, *, sample: bool = False) -> Drained:
     """Drain what waits with a new worker process."""
-    with worker(url, slots) as one:
+    with worker(url, slots) as process:
         if not sample:
-            return one.drain(numbers)
-        with one.sampled() as rss:
-            drained = one.drain(numbers)
+            return process.drain(numbers)
+        with process.sampled() as rss:
+            drained = process.drain(numbers)
         drained.rss = rss
         return drained
 

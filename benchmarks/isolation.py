@@ -54,12 +54,12 @@ def measure(database: str, arguments: argparse.Namespace) -> Figures:
             app.enqueue_many([job("failing", n) for n in range(first, min(first + 1000, count))])
         with running("redrive worker --app isolation:app", folder, url) as worker:
             wait_until(lambda: started[count], worker)
-            cpu, begun, samples = family_cpu_s(worker.pid), time.monotonic(), 0
-            end = None if count else begun + BASELINE_SAMPLES * INTERVAL_S
-            while end is None or begun + samples * INTERVAL_S < end:
+            cpu, started_at, samples = family_cpu_s(worker.pid), time.monotonic(), 0
+            end = None if count else started_at + BASELINE_SAMPLES * INTERVAL_S
+            while end is None or started_at + samples * INTERVAL_S < end:
                 if samples == MAX_SAMPLES or worker.poll() is not None:
                     raise SystemExit("the worker did not attempt every failing delivery")
-                time.sleep(max(0, begun + samples * INTERVAL_S - time.monotonic()))
+                time.sleep(max(0, started_at + samples * INTERVAL_S - time.monotonic()))
                 app.enqueue_many([job("healthy", count + 1 + samples)])
                 samples += 1
                 if end is None and all(reversed(failing)):
@@ -67,7 +67,7 @@ def measure(database: str, arguments: argparse.Namespace) -> Figures:
             wait_until(lambda: all(healthy[:samples]), worker)
             cpu = family_cpu_s(worker.pid) - cpu
         check_ledger(app, delivered=samples + 1, dead=count, verify=arguments.check)
-    latencies = [(healthy[n] - begun - n * INTERVAL_S) * 1000 for n in range(samples)]
+    latencies = [(healthy[n] - started_at - n * INTERVAL_S) * 1000 for n in range(samples)]
     return {
         "value": percentile(latencies, 0.99),
         "p50": percentile(latencies, 0.5),

@@ -138,7 +138,7 @@ class Meter:
             self._conn.close()
             raise ProcessLookupError("the server does not run on this machine: its CPU time cannot be read")
         self.server_pid = backend[PARENT]
-        self._statements = self._loaded()
+        self._statements = self._enable_pg_stat_statements()
 
     def __enter__(self) -> Meter:
         return self
@@ -170,7 +170,7 @@ class Meter:
             server_cpu_s=last.server - first.server,
         )
 
-    def _loaded(self) -> bool:
+    def _enable_pg_stat_statements(self) -> bool:
         if "pg_stat_statements" not in str(self._value("SELECT current_setting('shared_preload_libraries')")):
             return False
         self._conn.execute("CREATE EXTENSION IF NOT EXISTS pg_stat_statements")
@@ -193,11 +193,11 @@ class Meter:
 def sampled_memory(pid: int) -> Iterator[list[float]]:
     """The resident memory of a process in MiB, every 50 ms."""
     samples: list[float] = []
-    done = threading.Event()
+    stop = threading.Event()
     path = Path(f"/proc/{pid}/statm")
 
     def sample() -> None:
-        while not done.wait(SAMPLE_S):
+        while not stop.wait(SAMPLE_S):
             samples.append(int(path.read_text().split()[1]) * PAGE_MIB)
 
     thread = threading.Thread(target=sample, daemon=True)
@@ -205,7 +205,7 @@ def sampled_memory(pid: int) -> Iterator[list[float]]:
     try:
         yield samples
     finally:
-        done.set()
+        stop.set()
         thread.join()
 
 

@@ -128,10 +128,10 @@ class Deployment(contextlib.ExitStack):
 
 
 def ticks(count: int, every_s: float) -> Iterator[None]:
-    began = time.monotonic()
+    started_at = time.monotonic()
     for number in range(1, count + 1):
         yield
-        time.sleep(max(0.0, began + number * every_s - time.monotonic()))
+        time.sleep(max(0.0, started_at + number * every_s - time.monotonic()))
 
 
 def idle(fleet: Deployment) -> Figures:
@@ -191,9 +191,9 @@ def print_tables(results: dict[str, Figures]) -> None:
     def table(head: list[str], lines: list[list[str]]) -> None:
         print(*(f"| {' | '.join(line)} |" for line in [head, ["---"] * len(head), *lines]), "", sep="\n")
 
-    others = dict.fromkeys(name for figures in results.values() for name in figures if name not in TARGETS)
+    untargeted = dict.fromkeys(name for figures in results.values() for name in figures if name not in TARGETS)
     table(["Measure", *results, "Target on a broker"], [[name, *cells(name), goal] for name, goal in TARGETS.items()])
-    table(["Measure", *results], [[name, *cells(name)] for name in others])
+    table(["Measure", *results], [[name, *cells(name)] for name in untargeted])
 
 
 def main() -> None:

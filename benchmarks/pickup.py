@@ -28,27 +28,27 @@ from common import (
     run_on_uvloop,
 )
 
-WARM = 5
+WARMUP_SAMPLES = 5
 HUEY_DELAY_S = 0.001
 
 
-def _figures(samples: list[float], cpu: float, took: float) -> Figures:
-    measured = samples[WARM:]
+def _figures(samples: list[float], cpu: float, elapsed_s: float) -> Figures:
+    measured = samples[WARMUP_SAMPLES:]
     return {
         "value": percentile(measured, 0.5),
         "p99": percentile(measured, 0.99),
         "cpu_us": cpu / len(samples) * 1e6,
-        "busy": cpu / took,
+        "busy": cpu / elapsed_s,
     }
 
 
-def _pause(spread: random.Random) -> float:
-    return spread.uniform(0.020, 0.030)
+def _pause(rng: random.Random) -> float:
+    return rng.uniform(0.020, 0.030)
 
 
 def ours(arguments: argparse.Namespace) -> Figures:
     figures: Figures = run_on_uvloop(_ours(arguments))
-    assert_all_delivered(arguments.file, arguments.count + WARM)
+    assert_all_delivered(arguments.file, arguments.count + WARMUP_SAMPLES)
     assert_full(arguments.file)
     if arguments.check:
         assert_verified(arguments.file)
@@ -62,7 +62,7 @@ async def _ours(arguments: argparse.Namespace) -> Figures:
     app = Redrive(ledger_url(arguments.file), worker=WorkerSettings(slots=arguments.slots or 100))
     samples: list[float] = []
     started = asyncio.Event()
-    spread = random.Random(1)
+    rng = random.Random(1)
 
     @app.handler("stamp")
     async def stamp(context: object, payload: int) -> None:
@@ -73,17 +73,17 @@ async def _ours(arguments: argparse.Namespace) -> Figures:
     stop = asyncio.Event()
     worker = asyncio.create_task(app.work(stop=stop))
     await asyncio.sleep(0.3)
-    cpu, begun = cpu_seconds(), time.perf_counter()
-    for number in range(arguments.count + WARM):
+    cpu, started_at = cpu_seconds(), time.perf_counter()
+    for number in range(arguments.count + WARMUP_SAMPLES):
         started.clear()
         await app.enqueue_async("stamp", time.perf_counter_ns(), key=number)
         await asyncio.wait_for(started.wait(), 5)
-        await asyncio.sleep(_pause(spread))
-    took, cpu = time.perf_counter() - begun, cpu_seconds() - cpu
+        await asyncio.sleep(_pause(rng))
+    elapsed_s, cpu = time.perf_counter() - started_at, cpu_seconds() - cpu
     stop.set()
     await worker
     app.close()
-    return _figures(samples, cpu, took)
+    return _figures(samples, cpu, elapsed_s)
 
 
 def peer(arguments: argparse.Namespace) -> Figures:
@@ -93,7 +93,7 @@ def peer(arguments: argparse.Namespace) -> Figures:
     huey = SqliteHuey("bench", filename=str(arguments.file), fsync=True, results=False)
     samples: list[float] = []
     started = threading.Event()
-    spread = random.Random(1)
+    rng = random.Random(1)
 
     @huey.task()
     def stamp(at: int) -> None:
@@ -110,16 +110,16 @@ def peer(arguments: argparse.Namespace) -> Figures:
     )
     consumer.start()
     time.sleep(0.3)
-    cpu, begun = cpu_seconds(), time.perf_counter()
-    for _ in range(arguments.count + WARM):
+    cpu, started_at = cpu_seconds(), time.perf_counter()
+    for _ in range(arguments.count + WARMUP_SAMPLES):
         started.clear()
         stamp(time.perf_counter_ns())
         if not started.wait(5):
             raise SystemExit("huey did not start a job")
-        time.sleep(_pause(spread))
-    took, cpu = time.perf_counter() - begun, cpu_seconds() - cpu
+        time.sleep(_pause(rng))
+    elapsed_s, cpu = time.perf_counter() - started_at, cpu_seconds() - cpu
     consumer.stop(graceful=True)
-    return _figures(samples, cpu, took)
+    return _figures(samples, cpu, elapsed_s)
 
 
 if __name__ == "__main__":

@@ -135,14 +135,14 @@ def enqueue(arguments: argparse.Namespace) -> None:
                 runner.run(_enqueue_single(app, arguments.count))
             return
         wait_for_go()
-        begun = now_ns()
+        started_ns = now_ns()
         for first in range(0, arguments.count, BATCH):
             numbers = range(first, min(first + BATCH, arguments.count))
             if arguments.job == "noop":
                 app.enqueue_many([JobSpec("noop", {"n": number}, key=number) for number in numbers])
             else:
                 app.publish_many([Event("order.paid", body(number), number) for number in numbers])
-        tell("done", took_s=(now_ns() - begun) / 1e9)
+        tell("done", took_s=(now_ns() - started_ns) / 1e9)
         sys.stdin.readline()
 
 
@@ -155,9 +155,9 @@ async def _enqueue_single(app: Redrive, count: int) -> None:
 
     tell("ready")
     await heard()
-    begun = now_ns()
+    started_ns = now_ns()
     await asyncio.gather(*(producer() for _ in range(SINGLE_TASKS)))
-    tell("done", took_s=(now_ns() - begun) / 1e9)
+    tell("done", took_s=(now_ns() - started_ns) / 1e9)
     await heard()
 
 
@@ -172,14 +172,14 @@ def work(arguments: argparse.Namespace) -> None:
         assert app.ledger  # opened, as a peer's connections are
         wait_for_go()
         if arguments.role == "serve":
-            threading.Thread(target=_leave_with_the_harness, daemon=True).start()
+            threading.Thread(target=_exit_when_stdin_closes, daemon=True).start()
             app.run()
             return
         app.run(until_idle=True)
         sys.stdin.readline()
 
 
-def _leave_with_the_harness() -> None:
+def _exit_when_stdin_closes() -> None:
     sys.stdin.readline()
     os.kill(os.getpid(), signal.SIGTERM)
 
@@ -206,26 +206,26 @@ async def _pickup(app: Redrive, count: int) -> None:
     # The call returns once the outcome is committed.
     close_attempts = app.ledger.close_attempts
 
-    async def clocked(worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
+    async def timed_close(worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
         result = await close_attempts(worker, closings)
         now = now_ns()
         closed.extend((now - at) / 1e6 for at in ended)
         ended.clear()
         return result
 
-    app.ledger.close_attempts = clocked  # type: ignore[method-assign]
+    app.ledger.close_attempts = timed_close  # type: ignore[method-assign]
     stop = asyncio.Event()
     worker = asyncio.create_task(app.work(stop=stop))
     await asyncio.sleep(SETTLE_S)
     tell("ready")
     await heard()
 
-    async def one(sent_ns: int) -> Any:
+    async def enqueue_stamp(sent_ns: int) -> Any:
         return await app.enqueue_async("stamp", sent_ns, key=sent_ns)
 
-    begun = now_ns()
-    samples = await pickup.measure(count, one)
-    took_s = (now_ns() - begun) / 1e9
+    started_ns = now_ns()
+    samples = await pickup.measure(count, enqueue_stamp)
+    took_s = (now_ns() - started_ns) / 1e9
     tell("done", took_s=took_s, samples=samples, closed=closed[len(closed) - len(samples) :])
     await heard()
     stop.set()

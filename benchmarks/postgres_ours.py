@@ -64,10 +64,10 @@ class Run(peers._Run):
         with self._children(1, "pickup", "stamp") as (child,), Meter(self._url, [child.process.pid]) as meter:
             meter.start()
             child.go()
-            done = self._wait("done")
+            report = self._wait("done")
             cost = meter.stop()
-        samples: list[float] = done["samples"]
-        closed: list[float] = done["closed"]
+        samples: list[float] = report["samples"]
+        closed: list[float] = report["closed"]
         if len(samples) != self._count or len(closed) != self._count:
             raise PeerFailed(f"redrive gave {len(samples)} samples of {self._count}, {len(closed)} of them closed")
         return {
@@ -75,7 +75,7 @@ class Run(peers._Run):
             "p99": percentile(samples, 0.99),
             "closed_p50": percentile(closed, 0.5),
             "closed_p99": percentile(closed, 0.99),
-            "busy": cost.worker_cpu_s / done["took_s"],
+            "busy": cost.worker_cpu_s / report["took_s"],
             **cost.per_item(self._count),
         }
 
@@ -104,9 +104,9 @@ def assert_flushed(url: str) -> None:
     from redrive import Redrive
 
     with Redrive(url) as app:
-        found = app.ledger.read_sync(lambda tx: tx.rows("SELECT current_setting('synchronous_commit')")[0][0])
-    if found != "on":
-        raise PeerFailed(f"redrive's own connections commit with synchronous_commit = {found}")
+        setting = app.ledger.read_sync(lambda tx: tx.rows("SELECT current_setting('synchronous_commit')")[0][0])
+    if setting != "on":
+        raise PeerFailed(f"redrive's own connections commit with synchronous_commit = {setting}")
 
 
 def run(mode: str, url: str, count: int, slots: int = 0, sink: ASink | None = None, *, check: bool = False) -> Figures:
@@ -117,7 +117,7 @@ def run(mode: str, url: str, count: int, slots: int = 0, sink: ASink | None = No
     """
     slots = slots or SLOTS.get(mode, 0)
     with peers._database(url, "bench_redrive") as database:
-        this = Run(database, count, slots, sink)
+        our_run = Run(database, count, slots, sink)
         job = JOBS.get(mode, "noop")
         figures: Figures = {"slots": slots}
         if mode == "pickup_large":
@@ -125,16 +125,18 @@ def run(mode: str, url: str, count: int, slots: int = 0, sink: ASink | None = No
             growth_fill.fill(database, LARGE, "stamp", finished=True)
             growth_fill.settle(database)
         if mode.startswith("pickup"):
-            figures |= this.pickup()
+            figures |= our_run.pickup()
         elif mode in ("enqueue", "enqueue_single"):
-            figures |= this.enqueue(job)
+            figures |= our_run.enqueue(job)
             with psycopg.connect(database) as conn:
-                found = conn.execute("SELECT count(*) FROM redrive.delivery_state WHERE disposition = 0").fetchone()
-            if found != (count,):
-                raise PeerFailed(f"redrive: {found} of {count} enqueued")
+                waiting_row = conn.execute(
+                    "SELECT count(*) FROM redrive.delivery_state WHERE disposition = 0"
+                ).fetchone()
+            if waiting_row != (count,):
+                raise PeerFailed(f"redrive: {waiting_row} of {count} enqueued")
         else:
-            figures["enqueue"] = this.enqueue(job)["value"]
-            figures |= this.webhooks(job) if sink is not None else this.work(job, 2 if mode == "drain_2" else 1)
+            figures["enqueue"] = our_run.enqueue(job)["value"]
+            figures |= our_run.webhooks(job) if sink is not None else our_run.work(job, 2 if mode == "drain_2" else 1)
         assert_flushed(database)
         if check:
             verify(database)

@@ -36,8 +36,8 @@ def has_statements() -> bool:
     pg_config = required("PostgreSQL") / "pg_config"
     if not pg_config.exists():
         return False
-    done = subprocess.run([pg_config, "--sharedir"], capture_output=True, text=True, check=False)
-    return (Path(done.stdout.strip()) / "extension" / "pg_stat_statements.control").exists()
+    process = subprocess.run([pg_config, "--sharedir"], capture_output=True, text=True, check=False)
+    return (Path(process.stdout.strip()) / "extension" / "pg_stat_statements.control").exists()
 
 
 @contextmanager
@@ -50,8 +50,8 @@ def benchmark_server(folder: Path, settings: Mapping[str, str] | None = None) ->
     Raises ``Missing`` and ``ServiceFailed`` of ``tests.services``.
     """
     folder.chmod(folder.stat().st_mode | 0o011)
-    chosen = {**SETTINGS, **(STATEMENTS if has_statements() else {}), **(settings or {})}
+    merged_settings = {**SETTINGS, **(STATEMENTS if has_statements() else {}), **(settings or {})}
     with PostgresServer.start(
-        folder / "postgres", durable=True, shared_buffers=SHARED_BUFFERS, settings=chosen
+        folder / "postgres", durable=True, shared_buffers=SHARED_BUFFERS, settings=merged_settings
     ) as server:
         yield server

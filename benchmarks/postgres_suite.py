@@ -94,8 +94,8 @@ class Comparison:
     faster_is_less: bool = False
 
 
-def _at_least(least: float) -> Callable[[float, dict[str, Any], Sequence[dict[str, Any]]], bool]:
-    return lambda ratio, ours, theirs: ratio >= least
+def _at_least(min_ratio: float) -> Callable[[float, dict[str, Any], Sequence[dict[str, Any]]], bool]:
+    return lambda ratio, ours, peer_figures: ratio >= min_ratio
 
 
 COMPARISONS = (
@@ -159,7 +159,7 @@ COMPARISONS = (
             ("pgqueuer", "procrastinate", "graphile", "pgboss"),
             "ms, p50",
             "p50 <= 1.5x the best peer's, closed p99 < 10 ms",
-            lambda ratio, ours, theirs: ratio >= 1 / 1.5 and ours["closed_p99"] < 10.0,
+            lambda ratio, ours, peer_figures: ratio >= 1 / 1.5 and ours["closed_p99"] < 10.0,
             "p50 <= 0.9x",
             lambda ratio: ratio >= 1 / 0.9,
             ours=ours,
@@ -168,7 +168,7 @@ COMPARISONS = (
         for name, ours in (("postgres_pickup", "ours"), ("postgres_pickup_large", "large"))
     ),
 )
-NAMES = tuple(one.name for one in COMPARISONS)
+NAMES = tuple(comparison.name for comparison in COMPARISONS)
 
 
 @dataclass(slots=True)
@@ -187,18 +187,25 @@ class Suite:
         from postgres_server import benchmark_server
         from tests.services.needs import Missing
 
-        chosen = [one for one in COMPARISONS if one.name in names]
+        selected = [comparison for comparison in COMPARISONS if comparison.name in names]
         results: dict[str, dict[str, Any]] = {}
         with self._stack:
             try:
                 prepare()
                 url = self._stack.enter_context(benchmark_server(self.folder)).url()
                 for group, members in GROUPS.items():
-                    mine = [one for one in chosen if one.group == group]
-                    wanted = {key for one in mine for key in (one.ours, *one.against, *one.beside)}
-                    if wanted:
-                        runs = self._measure_group(group, [m for m in members if m.key in wanted], url)
-                        results |= {one.name: record(one, members, runs, self.arguments.quick) for one in mine}
+                    group_comparisons = [comparison for comparison in selected if comparison.group == group]
+                    member_keys = {
+                        key
+                        for comparison in group_comparisons
+                        for key in (comparison.ours, *comparison.against, *comparison.beside)
+                    }
+                    if member_keys:
+                        runs = self._measure_group(group, [m for m in members if m.key in member_keys], url)
+                        results |= {
+                            comparison.name: record(comparison, members, runs, self.arguments.quick)
+                            for comparison in group_comparisons
+                        }
             except (Missing, PeersMissing, PeerFailed) as error:
                 raise SystemExit(str(error)) from None
         return results
@@ -210,8 +217,8 @@ class Suite:
                 if member.runs and number >= member.runs:
                     continue
                 runs[member.key].append(self._run(member, url))
-            told = ", ".join(f"{key} {found[-1]['value']:,.6g}" for key, found in runs.items())
-            print(f"  {group} {number + 1}/{self.arguments.runs}: {told}", file=sys.stderr, flush=True)
+            summary = ", ".join(f"{key} {member_runs[-1]['value']:,.6g}" for key, member_runs in runs.items())
+            print(f"  {group} {number + 1}/{self.arguments.runs}: {summary}", file=sys.stderr, flush=True)
         return runs
 
     def _run(self, member: Member, url: str) -> Figures:
@@ -243,41 +250,45 @@ def _median(runs: Sequence[Figures]) -> dict[str, Any]:
 
 
 def record(
-    one: Comparison, members: Sequence[Member], runs: dict[str, list[Figures]], quick: bool = False
+    comparison: Comparison, members: Sequence[Member], runs: dict[str, list[Figures]], quick: bool = False
 ) -> dict[str, Any]:
     """What a comparison came to. Ratios are of medians; above 1 ours is better."""
     by_key = {member.key: member for member in members}
-    medians: Medians = {key: _median(found) for key, found in runs.items()}
-    ours = medians[one.ours]
-    choose = min if one.faster_is_less else max
-    best = choose(one.against, key=lambda key: float(medians[key]["value"]))
-    theirs = medians[best]
-    ratio = theirs["value"] / ours["value"] if one.faster_is_less else ours["value"] / theirs["value"]
+    medians: Medians = {key: _median(member_runs) for key, member_runs in runs.items()}
+    ours = medians[comparison.ours]
+    choose = min if comparison.faster_is_less else max
+    best = choose(comparison.against, key=lambda key: float(medians[key]["value"]))
+    peer_figures = medians[best]
+    ratio = (
+        peer_figures["value"] / ours["value"] if comparison.faster_is_less else ours["value"] / peer_figures["value"]
+    )
     result: dict[str, Any] = {
         "ours": ours["value"],
-        "peer": theirs["value"],
+        "peer": peer_figures["value"],
         "peer_name": by_key[best].title,
         "ratio": ratio,
-        "unit": one.unit,
+        "unit": comparison.unit,
         "slots": ours["slots"],
-        "peer_slots": theirs["slots"],
-        "bar": one.bar,
-        "met": None if one.met is None else one.met(ratio, ours, [medians[key] for key in one.against]),
-        "goal": one.goal,
-        "goal_met": None if one.goal_met is None else one.goal_met(ratio),
-        "count": by_key[one.ours].size(quick),
+        "peer_slots": peer_figures["slots"],
+        "bar": comparison.bar,
+        "met": None
+        if comparison.met is None
+        else comparison.met(ratio, ours, [medians[key] for key in comparison.against]),
+        "goal": comparison.goal,
+        "goal_met": None if comparison.goal_met is None else comparison.goal_met(ratio),
+        "count": by_key[comparison.ours].size(quick),
         "peer_count": by_key[best].size(quick),
-        "runs": {"ours": [run["value"] for run in runs[one.ours]], "peer": [run["value"] for run in runs[best]]},
+        "runs": {"ours": [run["value"] for run in runs[comparison.ours]], "peer": [run["value"] for run in runs[best]]},
         "all": {
             key: {"is": by_key[key].title, "count": by_key[key].size(quick), **medians[key]}
-            for key in dict.fromkeys((one.ours, *one.against, *one.beside))
+            for key in dict.fromkeys((comparison.ours, *comparison.against, *comparison.beside))
         },
     }
     for key, value in ours.items():
         if key not in ("value", "slots", "enqueue"):
             result[key] = value
-            if key in theirs:
-                result[f"peer_{key}"] = theirs[key]
+            if key in peer_figures:
+                result[f"peer_{key}"] = peer_figures[key]
     return result
 
 

@@ -31,13 +31,13 @@ def show(results: dict[str, dict[str, Any]], about: dict[str, str], runs: int) -
         table.add_column(name, justify="left" if name in ("benchmark", "unit", "bar or goal", "peer is") else "right")
     for name, record in results.items():
         unit = record["unit"]
-        mine, other = _rate(record["ours"], unit), _rate(record["peer"], unit)
+        our_text, peer_text = _rate(record["ours"], unit), _rate(record["peer"], unit)
         if "p99" in record:
-            mine += f" (p99 {record['p99']:.2f}, closed {record['closed_p50']:.2f} / {record['closed_p99']:.2f})"
-            other += f" (p99 {record['peer_p99']:.2f})"
+            our_text += f" (p99 {record['p99']:.2f}, closed {record['closed_p50']:.2f} / {record['closed_p99']:.2f})"
+            peer_text += f" (p99 {record['peer_p99']:.2f})"
         slots = f"{record['slots'] or '-'} / {record['peer_slots'] or '-'}"
         table.add_row(
-            name, mine, other, unit, f"{record['ratio']:.2f}", _verdict(record), slots, str(record["peer_name"])
+            name, our_text, peer_text, unit, f"{record['ratio']:.2f}", _verdict(record), slots, str(record["peer_name"])
         )
     console.print(table)
     console.print(_costs(results))
@@ -49,25 +49,25 @@ def _costs(results: dict[str, dict[str, Any]]) -> Any:
     table = Table(title="for each delivery; a rate in parentheses counts from before the worker starts")
     for name in ("who", "value", "worker CPU us", "server CPU us", "WAL bytes", "statements", "sink CPU us"):
         table.add_column(name, justify="left" if name == "who" else "right")
-    seen = set()
+    listed = set()
     for record in results.values():
-        for one in record["all"].values():
-            if (who := f"{one['is']}, {one['count']:,}") in seen:
+        for figures in record["all"].values():
+            if (label := f"{figures['is']}, {figures['count']:,}") in listed:
                 continue
-            seen.add(who)
-            value = f"{one['value']:,.2f} ms" if "p99" in one else f"{one['value']:,.0f}/s"
-            if "p99" in one:
-                value += f" (p99 {one['p99']:.2f})"
-            if "from_start" in one:
-                value += f" ({one['from_start']:,.0f})"
-            mark = "" if one["statements_are"] == "statements" else " transactions"
+            listed.add(label)
+            value = f"{figures['value']:,.2f} ms" if "p99" in figures else f"{figures['value']:,.0f}/s"
+            if "p99" in figures:
+                value += f" (p99 {figures['p99']:.2f})"
+            if "from_start" in figures:
+                value += f" ({figures['from_start']:,.0f})"
+            mark = "" if figures["statements_are"] == "statements" else " transactions"
             table.add_row(
-                who,
+                label,
                 value,
-                f"{one['cpu_us']:.1f}",
-                f"{one['server_cpu_us']:.1f}",
-                f"{one['wal_bytes']:,.0f}",
-                f"{one['statements']:.3f}{mark}",
-                f"{one['sink_cpu_us']:.1f}" if "sink_cpu_us" in one else "-",
+                f"{figures['cpu_us']:.1f}",
+                f"{figures['server_cpu_us']:.1f}",
+                f"{figures['wal_bytes']:,.0f}",
+                f"{figures['statements']:.3f}{mark}",
+                f"{figures['sink_cpu_us']:.1f}" if "sink_cpu_us" in figures else "-",
             )
     return table

@@ -49,21 +49,23 @@ def ours(arguments: argparse.Namespace) -> Figures:
             ),
         )
         app.publish("order.warm", {}, event_id="warm")
-        cpu, begun = cpu_seconds(), time.perf_counter()
+        cpu, started_at = cpu_seconds(), time.perf_counter()
         for first in range(0, arguments.count, BATCH):
             published = app.publish_many(
                 [Event("order.paid", payload(number), number) for number in range(first, first + BATCH)]
             )
             assert len(published) == BATCH
-        took, cpu = time.perf_counter() - begun, cpu_seconds() - cpu
+        elapsed_s, cpu = time.perf_counter() - started_at, cpu_seconds() - cpu
     with closing(sqlite3.connect(arguments.file)) as conn:
-        found = conn.execute("SELECT (SELECT count(*) FROM event), (SELECT count(*) FROM delivery_state)").fetchone()
-    if found != (arguments.count + 1, arguments.count + 1):
-        raise SystemExit(f"events and deliveries: {found}")
+        row_counts = conn.execute(
+            "SELECT (SELECT count(*) FROM event), (SELECT count(*) FROM delivery_state)"
+        ).fetchone()
+    if row_counts != (arguments.count + 1, arguments.count + 1):
+        raise SystemExit(f"events and deliveries: {row_counts}")
     assert_full(arguments.file)
     if arguments.check:
         assert_verified(arguments.file)
-    return {"value": arguments.count / took, "cpu_us": cpu / arguments.count * 1e6}
+    return {"value": arguments.count / elapsed_s, "cpu_us": cpu / arguments.count * 1e6}
 
 
 def peer(arguments: argparse.Namespace) -> Figures:
@@ -71,7 +73,7 @@ def peer(arguments: argparse.Namespace) -> Figures:
         conn.execute("PRAGMA journal_mode = WAL").fetchall()
         conn.execute("PRAGMA synchronous = FULL")
         conn.execute("CREATE TABLE event (id INTEGER PRIMARY KEY, payload BLOB NOT NULL)")
-        cpu, begun = cpu_seconds(), time.perf_counter()
+        cpu, started_at = cpu_seconds(), time.perf_counter()
         for first in range(0, arguments.count, BATCH):
             rows = [
                 (number, json.dumps(payload(number), separators=(",", ":")).encode())
@@ -80,8 +82,8 @@ def peer(arguments: argparse.Namespace) -> Figures:
             conn.execute("BEGIN IMMEDIATE")
             conn.executemany("INSERT INTO event (id, payload) VALUES (?, ?)", rows)
             conn.execute("COMMIT")
-        took, cpu = time.perf_counter() - begun, cpu_seconds() - cpu
-    return {"value": arguments.count / took, "cpu_us": cpu / arguments.count * 1e6}
+        elapsed_s, cpu = time.perf_counter() - started_at, cpu_seconds() - cpu
+    return {"value": arguments.count / elapsed_s, "cpu_us": cpu / arguments.count * 1e6}
 
 
 if __name__ == "__main__":

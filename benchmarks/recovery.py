@@ -39,13 +39,13 @@ HALT_S = 1.0
 
 def timed(name: str, call: Callable[[], object]) -> bool:
     """Print the median of five calls; whether that is within the bar."""
-    taken = []
+    durations = []
     for _ in range(5):
         started = time.monotonic()
         call()
-        taken.append(time.monotonic() - started)
-    print(f"{name:<44}{median(taken) * 1000:>8.1f} ms (bar: {SEARCH_S * 1000:.0f} ms)", flush=True)
-    return median(taken) <= SEARCH_S
+        durations.append(time.monotonic() - started)
+    print(f"{name:<44}{median(durations) * 1000:>8.1f} ms (bar: {SEARCH_S * 1000:.0f} ms)", flush=True)
+    return median(durations) <= SEARCH_S
 
 
 def release(app: Redrive, plan: str) -> tuple[list[int], list[int]]:
@@ -57,32 +57,34 @@ def release(app: Redrive, plan: str) -> tuple[list[int], list[int]]:
     worker.join()
     with psycopg.connect(app.url) as connection:
         opened = connection.execute("SELECT opened_at FROM redrive.generation ORDER BY 1").fetchall()
-        begun = connection.execute("SELECT started_at FROM redrive.attempt WHERE generation > 0 ORDER BY 1").fetchall()
-    return [at for (at,) in opened], [at for (at,) in begun]
+        attempt_starts = connection.execute(
+            "SELECT started_at FROM redrive.attempt WHERE generation > 0 ORDER BY 1"
+        ).fetchall()
+    return [at for (at,) in opened], [at for (at,) in attempt_starts]
 
 
-def halt(app: Redrive, plan: str, under_way: int) -> float:
+def halt(app: Redrive, plan: str, in_flight: int) -> float:
     """The seconds that a halt takes while so many deliveries wait for their second attempt."""
     app.releases.start(plan)
     worker = threading.Thread(target=app.run, kwargs={"burst": True, "linger": 5})
     worker.start()
-    while app.plans.show(plan).progress.under_way < under_way:
+    while app.plans.show(plan).progress.under_way < in_flight:
         time.sleep(0.1)
     started = time.monotonic()
     app.releases.halt(plan, reason="benchmark")
-    took = time.monotonic() - started
+    elapsed_s = time.monotonic() - started
     worker.join()
-    return took
+    return elapsed_s
 
 
 def fullest_second(times: list[int]) -> int:
     """The most that fall into any one second."""
-    first = most = 0
+    first = peak = 0
     for number, at in enumerate(times):
         while at - times[first] >= 1_000_000:
             first += 1
-        most = max(most, number - first + 1)
-    return most
+        peak = max(peak, number - first + 1)
+    return peak
 
 
 def main() -> int:
@@ -112,28 +114,28 @@ def main() -> int:
                 """Asks for another attempt, much later."""
                 raise Retry("1h")
 
-            letters = app.operations
-            found = [
-                timed("50 of them, the newest", lambda: letters.dead_letters(DeadLetterFilter())),
-                timed("50 of one handler's", lambda: letters.dead_letters(DeadLetterFilter(handler="bill"))),
-                timed("counted by destination and reason", lambda: letters.dead_letter_counts(DeadLetterFilter())),
+            operations = app.operations
+            searches_met = [
+                timed("50 of them, the newest", lambda: operations.dead_letters(DeadLetterFilter())),
+                timed("50 of one handler's", lambda: operations.dead_letters(DeadLetterFilter(handler="bill"))),
+                timed("counted by destination and reason", lambda: operations.dead_letter_counts(DeadLetterFilter())),
             ]
             started = time.monotonic()
             plan = app.plans.create(Selection(DeadLetterFilter(handler="bill")), reason="benchmark", pacing=pacing)
             planned = time.monotonic() - started
-            opened, begun = release(app, plan.id)
-            again = app.plans.create(Selection(DeadLetterFilter(handler="busy")), reason="benchmark", pacing=pacing)
-            halted = halt(app, again.id, args.under_way)
-    assert len(opened) == len(begun) == plan.selected == args.planned
-    mean, attempted = (args.planned / ((times[-1] - times[0]) / 1e6) for times in (opened, begun))
-    most, allowed = fullest_second(opened), args.rate + pacing.rate.default_burst
+            opened, attempt_starts = release(app, plan.id)
+            halt_plan = app.plans.create(Selection(DeadLetterFilter(handler="busy")), reason="benchmark", pacing=pacing)
+            halted = halt(app, halt_plan.id, args.under_way)
+    assert len(opened) == len(attempt_starts) == plan.selected == args.planned
+    mean, attempted = (args.planned / ((times[-1] - times[0]) / 1e6) for times in (opened, attempt_starts))
+    peak, allowed = fullest_second(opened), args.rate + pacing.rate.default_burst
     print(f"plan of {args.planned:,}: {planned:.1f} s (bar: {PLAN_S:.0f} s for 100,000)")
-    print(f"release at {args.rate}/s: {mean:.0f}/s; {most} in the fullest second (bar: {allowed})")
-    print(f"attempted at {attempted:.0f}/s; {fullest_second(begun)} in the fullest second")
+    print(f"release at {args.rate}/s: {mean:.0f}/s; {peak} in the fullest second (bar: {allowed})")
+    print(f"attempted at {attempted:.0f}/s; {fullest_second(attempt_starts)} in the fullest second")
     print(f"halted with {args.under_way:,} under way: {halted * 1000:.0f} ms (bar: {HALT_S * 1000:.0f} ms)")
-    in_time = all(found) and planned <= PLAN_S * args.planned / 100_000 and halted <= HALT_S
-    at_its_rate = all(abs(one / args.rate - 1) <= 0.05 for one in (mean, attempted))
-    return 0 if in_time and at_its_rate and most <= allowed else 1
+    in_time = all(searches_met) and planned <= PLAN_S * args.planned / 100_000 and halted <= HALT_S
+    at_its_rate = all(abs(measured_rate / args.rate - 1) <= 0.05 for measured_rate in (mean, attempted))
+    return 0 if in_time and at_its_rate and peak <= allowed else 1
 
 
 if __name__ == "__main__":

@@ -39,7 +39,8 @@ async def fail_once(app: Redrive) -> None:
     worker = await app.ledger.register_worker("benchmark", routes)
     while leases := (await app.ledger.claim(worker, routes, LaneDemand(1000), MINUTE)).leases:
         closings = [
-            AttemptCompletion(one.seq, one.fence, 0, 1, one.started_at, 0, FAILURE, 0.99, 1000) for one in leases
+            AttemptCompletion(lease.seq, lease.fence, 0, 1, lease.started_at, 0, FAILURE, 0.99, 1000)
+            for lease in leases
         ]
         await app.ledger.close_attempts(worker, closings)
 
@@ -79,13 +80,13 @@ def measure(url: str, count: int) -> bool:
         previewed, cpu = time.monotonic(), time.process_time()
         assert app.bulk.retry(BACKLOG, reason="benchmark", seen=preview).count == count
         elapsed, cpu = time.monotonic() - previewed, time.process_time() - cpu
-        half, whole = peak_mib(app, DeliveryFilter(destination="crm-1"), "10/s"), peak_mib(app, BACKLOG, "100/s")
+        half_mib, full_mib = peak_mib(app, DeliveryFilter(destination="crm-1"), "10/s"), peak_mib(app, BACKLOG, "100/s")
     print(
         f"{url.partition(':')[0]}: {count:,} previewed in {previewed - started:.1f} s and scheduled in {elapsed:.1f} s "
-        f"({cpu:.1f} s of client CPU); peak memory {whole:.1f} MiB, and {half:.1f} MiB for half as many",
+        f"({cpu:.1f} s of client CPU); peak memory {full_mib:.1f} MiB, and {half_mib:.1f} MiB for half as many",
         flush=True,
     )
-    return elapsed <= TARGET_S * count / 100_000 and whole <= 1.25 * half
+    return elapsed <= TARGET_S * count / 100_000 and full_mib <= 1.25 * half_mib
 
 
 def main() -> int:

@@ -198,74 +198,80 @@ class Runner:
         if self._sink is not None:
             self._sink.stop()
 
-    def measure(self, one: Benchmark) -> dict[str, object]:
+    def measure(self, benchmark: Benchmark) -> dict[str, object]:
         """Ours and the peer in turn; the record for the file."""
         arguments = self._arguments
-        count = one.quick if arguments.quick else one.count
-        peer_count = one.peer_quick if arguments.quick else one.peer_count
-        slots = arguments.slots or one.slots
-        if one.sink and self._sink is None:
+        count = benchmark.quick if arguments.quick else benchmark.count
+        peer_count = benchmark.peer_quick if arguments.quick else benchmark.peer_count
+        slots = arguments.slots or benchmark.slots
+        if benchmark.sink and self._sink is None:
             self._sink = Sink(self._folder)
-        common: dict[str, Any] = {"port": self._sink.port if one.sink and self._sink is not None else 0}
-        mine, other = {**common, "count": count, "slots": slots}, {**common, "count": peer_count}
-        if one.peer_is_redrive:
-            other["slots"] = slots
+        common: dict[str, Any] = {"port": self._sink.port if benchmark.sink and self._sink is not None else 0}
+        our_options, peer_options = {**common, "count": count, "slots": slots}, {**common, "count": peer_count}
+        if benchmark.peer_is_redrive:
+            peer_options["slots"] = slots
         templates = {
-            "ours": self._template(one, "ours", mine) if one.filled_ours else None,
-            "peer": self._template(one, "peer", other) if one.filled_peer else None,
+            "ours": self._template(benchmark, "ours", our_options) if benchmark.filled_ours else None,
+            "peer": self._template(benchmark, "peer", peer_options) if benchmark.filled_peer else None,
         }
         ours: list[Figures] = []
         peers: list[Figures] = []
         for number in range(arguments.runs):
-            ours.append(self._run(one, one.roles[0], templates["ours"], {**mine, "check": arguments.check}, count))
-            peers.append(self._run(one, one.roles[1], templates["peer"], other, peer_count))
+            ours.append(
+                self._run(
+                    benchmark, benchmark.roles[0], templates["ours"], {**our_options, "check": arguments.check}, count
+                )
+            )
+            peers.append(self._run(benchmark, benchmark.roles[1], templates["peer"], peer_options, peer_count))
             print(
-                f"  {one.name} {number + 1}/{arguments.runs}: ours {ours[-1]['value']:,.6g}, "
-                f"peer {peers[-1]['value']:,.6g} {one.unit}",
+                f"  {benchmark.name} {number + 1}/{arguments.runs}: ours {ours[-1]['value']:,.6g}, "
+                f"peer {peers[-1]['value']:,.6g} {benchmark.unit}",
                 file=sys.stderr,
                 flush=True,
             )
         for template in templates.values():
             if template is not None:
                 template.unlink()
-        return self._record(one, ours, peers, slots, count, peer_count)
+        return self._record(benchmark, ours, peers, slots, count, peer_count)
 
-    def _template(self, one: Benchmark, role: str, options: dict[str, Any]) -> Path:
-        path = self._folder / f"{one.name}-{role}.db"
-        run_child(one.script, f"fill-{role}", file=path, **options)
+    def _template(self, benchmark: Benchmark, role: str, options: dict[str, Any]) -> Path:
+        path = self._folder / f"{benchmark.name}-{role}.db"
+        run_child(benchmark.script, f"fill-{role}", file=path, **options)
         return path
 
-    def _run(self, one: Benchmark, role: str, template: Path | None, options: dict[str, Any], count: int) -> Figures:
-        sink = self._sink if one.sink else None
+    def _run(
+        self, benchmark: Benchmark, role: str, template: Path | None, options: dict[str, Any], count: int
+    ) -> Figures:
+        sink = self._sink if benchmark.sink else None
         before = (sink.posts(), sink.cpu_seconds()) if sink is not None else (0, 0.0)
         if template is None:
             with tempfile.TemporaryDirectory(prefix="run-", dir=self._folder) as folder:
-                figures = run_child(one.script, role, file=Path(folder) / "fresh.db", **options)
+                figures = run_child(benchmark.script, role, file=Path(folder) / "fresh.db", **options)
         else:
             with copy_of(template) as path:
-                figures = run_child(one.script, role, file=path, **options)
+                figures = run_child(benchmark.script, role, file=path, **options)
         if sink is not None:
             received = sink.posts() - before[0]
             if received != count:
-                raise SystemExit(f"{one.name} {role}: the sink received {received} of {count}")
+                raise SystemExit(f"{benchmark.name} {role}: the sink received {received} of {count}")
             figures["sink_cpu_us"] = (sink.cpu_seconds() - before[1]) / count * 1e6
         return figures
 
     @staticmethod
     def _record(
-        one: Benchmark, ours: list[Figures], peers: list[Figures], slots: int, count: int, peer_count: int
+        benchmark: Benchmark, ours: list[Figures], peers: list[Figures], slots: int, count: int, peer_count: int
     ) -> dict[str, object]:
-        mine, other = median(run["value"] for run in ours), median(run["value"] for run in peers)
-        ratio = other / mine if one.faster_is_less else mine / other
+        our_median, peer_median = median(run["value"] for run in ours), median(run["value"] for run in peers)
+        ratio = peer_median / our_median if benchmark.faster_is_less else our_median / peer_median
         record: dict[str, object] = {
-            "ours": mine,
-            "peer": other,
-            "peer_name": one.peer_name,
+            "ours": our_median,
+            "peer": peer_median,
+            "peer_name": benchmark.peer_name,
             "ratio": ratio,
-            "unit": one.unit,
+            "unit": benchmark.unit,
             "slots": slots,
-            "bar": one.bar,
-            "met": one.met(mine, ratio),
+            "bar": benchmark.bar,
+            "met": benchmark.met(our_median, ratio),
             "count": count,
             "peer_count": peer_count,
             "runs": {"ours": [run["value"] for run in ours], "peer": [run["value"] for run in peers]},
@@ -293,15 +299,15 @@ def show(results: dict[str, dict[str, object]], about: dict[str, str], runs: int
         table.add_column(name, justify="left" if name in ("benchmark", "unit", "bar", "peer is") else "right")
     for name, record in results.items():
         unit = str(record["unit"])
-        mine, other = _figure(float(str(record["ours"])), unit), _figure(float(str(record["peer"])), unit)
+        our_text, peer_text = _figure(float(str(record["ours"])), unit), _figure(float(str(record["peer"])), unit)
         if "p99" in record:
-            mine += f" (p99 {float(str(record['p99'])):.2f})"
-            other += f" (p99 {float(str(record['peer_p99'])):.2f})"
+            our_text += f" (p99 {float(str(record['p99'])):.2f})"
+            peer_text += f" (p99 {float(str(record['peer_p99'])):.2f})"
         met = "[green]met[/green]" if record["met"] else "[red]MISSED[/red]"
         table.add_row(
             name,
-            mine,
-            other,
+            our_text,
+            peer_text,
             unit,
             f"{float(str(record['ratio'])):.2f}",
             "-" if record["met"] is None else f"{record['bar']}: {met}",
@@ -314,7 +320,7 @@ def show(results: dict[str, dict[str, object]], about: dict[str, str], runs: int
 
 def main() -> int:
     """Exit status: 1 when a bar was missed."""
-    names = [*(one.name for one in BENCHMARKS), *postgres_suite.NAMES, *fair_suite.NAMES]
+    names = [*(benchmark.name for benchmark in BENCHMARKS), *postgres_suite.NAMES, *fair_suite.NAMES]
     parser = argparse.ArgumentParser(description="Ratios against peers measured in the same run.")
     parser.add_argument("--runs", type=int, default=5)
     parser.add_argument("--fair-runs", type=int, default=3, help="of the fairness benchmarks (fair_...)")
@@ -330,21 +336,21 @@ def main() -> int:
     # Beside the result, so that the disk under test is the project's and not a memory-backed temporary folder.
     arguments.output.parent.mkdir(parents=True, exist_ok=True)
     results: dict[str, dict[str, object]] = {}
-    chosen = [name for name in names if arguments.only is None or name in arguments.only]
-    on_postgres = [name for name in postgres_suite.NAMES if name in chosen]
-    fair = [name for name in fair_suite.NAMES if name in chosen]
+    selected = [name for name in names if arguments.only is None or name in arguments.only]
+    on_postgres = [name for name in postgres_suite.NAMES if name in selected]
+    fair = [name for name in fair_suite.NAMES if name in selected]
     with tempfile.TemporaryDirectory(prefix="bench-", dir=arguments.output.parent) as folder:
         Path(folder).chmod(0o711)  # under root, PostgreSQL runs as another user
         runner = Runner(arguments, Path(folder))
         try:
-            for one in BENCHMARKS:
-                if one.name in chosen:
-                    results[one.name] = runner.measure(one)
+            for benchmark in BENCHMARKS:
+                if benchmark.name in selected:
+                    results[benchmark.name] = runner.measure(benchmark)
         finally:
             runner.stop()
         if on_postgres:
             suite = postgres_suite.Suite(arguments, Path(folder))
-            served: dict[str, dict[str, object]] = suite.measure(on_postgres)
+            postgres_results: dict[str, dict[str, object]] = suite.measure(on_postgres)
         if fair:
             fairness: dict[str, dict[str, object]] = fair_suite.Suite(arguments, Path(folder)).measure(fair)
     about = machine()
@@ -352,8 +358,8 @@ def main() -> int:
         show(results, about, arguments.runs)
     if on_postgres:
         about |= postgres_suite.about()
-        postgres_table.show(served, about, arguments.runs)
-        results |= served
+        postgres_table.show(postgres_results, about, arguments.runs)
+        results |= postgres_results
     if fair:
         about |= fair_suite.about()
         fair_suite.show(fairness, about, arguments.fair_runs)

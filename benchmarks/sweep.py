@@ -80,16 +80,16 @@ def fill(conn: psycopg.Connection, rows: int) -> None:
     conn.execute("CHECKPOINT")
 
 
-def by_hand(conn: psycopg.Connection) -> float:
+def manual_delete_rate(conn: psycopg.Connection) -> float:
     """Rows a second."""
-    cutoff, place, total = datetime.now(UTC) - timedelta(days=180), (datetime(1970, 1, 1, tzinfo=UTC), 0), 0
-    begun = time.perf_counter()
+    cutoff, cursor, total = datetime.now(UTC) - timedelta(days=180), (datetime(1970, 1, 1, tzinfo=UTC), 0), 0
+    started_at = time.perf_counter()
     while True:
-        count, *last = conn.execute(LOOP, (cutoff, *place)).fetchone()
+        count, *last = conn.execute(LOOP, (cutoff, *cursor)).fetchone()
         total += count
         if count < 5000:
-            return total / (time.perf_counter() - begun)
-        place = tuple(last)
+            return total / (time.perf_counter() - started_at)
+        cursor = tuple(last)
 
 
 def ours(app: Redrive, conn: psycopg.Connection) -> tuple[float, float]:
@@ -110,28 +110,30 @@ def ours(app: Redrive, conn: psycopg.Connection) -> tuple[float, float]:
     return float(conn.execute(rate, (sweep,)).fetchone()[0]), last / first
 
 
-def admitted(app: Redrive, partitions: int, limit_s: float, *, divided: bool, work: bool) -> int:
+def measure_admission(app: Redrive, partitions: int, limit_s: float, *, divided: bool, work: bool) -> int:
     """Admit a sweep of so many partitions, and say what that took."""
     at = datetime.now(UTC).replace(microsecond=0)
     name = f"notes:{at:%Y-%m-%dT%H:%M:%SZ}"
     timer = threading.Timer(limit_s, app.sweeps.cancel, [name], {"reason": "the time is up"})
     timer.daemon = True
     timer.start()
-    begun = time.perf_counter()
+    started_at = time.perf_counter()
     with sampled_memory(os.getpid()) as memory:
-        found = app.sweeps.run("notes", at).partitions
-    took = time.perf_counter() - begun
+        admitted_count = app.sweeps.run("notes", at).partitions
+    elapsed_s = time.perf_counter() - started_at
     timer.cancel()
     first, second, last = rss_thirds(memory)
     # A function's partitions are all listed first, which takes less memory than putting them on the ledger.
-    compared, of = (second, "second") if divided else (first, "first")
-    print(f"{compared:.0f} MiB in the {of} third, {last:.0f} in the last, {max(memory):.0f} at most (bar {GROWS})")
+    compared, third_name = (second, "second") if divided else (first, "first")
+    print(
+        f"{compared:.0f} MiB in the {third_name} third, {last:.0f} in the last, {max(memory):.0f} at most (bar {GROWS})"
+    )
     if work:
-        begun = time.perf_counter()
+        started_at = time.perf_counter()
         app.run(burst=True)
-        took = time.perf_counter() - begun
-        print(f"worked through in {took:.0f} s, {took / found * 1e3:.1f} ms each")
-    return int(found < partitions or last > GROWS * compared)
+        elapsed_s = time.perf_counter() - started_at
+        print(f"worked through in {elapsed_s:.0f} s, {elapsed_s / admitted_count * 1e3:.1f} ms each")
+    return int(admitted_count < partitions or last > GROWS * compared)
 
 
 def main() -> int:
@@ -144,8 +146,8 @@ def main() -> int:
     parser.add_argument("--work", action="store_true", help="work through the partitions, too")
     parser.add_argument("--archive", action="store_true", help="archive the deleted rows")
     options = parser.parse_args()
-    named = ({"tenant": f"tenant-{n}", "key": "all"} for n in range(1, (options.partitions or 0) + 1))
-    policy = {**POLICY, **({"divide": lambda db, before: named} if options.divide else {})}
+    partitions = ({"tenant": f"tenant-{n}", "key": "all"} for n in range(1, (options.partitions or 0) + 1))
+    policy = {**POLICY, **({"divide": lambda db, before: partitions} if options.divide else {})}
     policy |= {"archive": "30d"} if options.archive else {}
     bar = ARCHIVE_BAR if options.archive else BAR
     with tempfile.TemporaryDirectory(prefix="redrive-bench-") as folder, benchmark_server(Path(folder)) as server:
@@ -160,16 +162,18 @@ def main() -> int:
             app.init()
             app.sweeps.install()
             if options.partitions is not None:
-                return admitted(app, options.partitions, options.limit, divided=options.divide, work=options.work)
+                return measure_admission(
+                    app, options.partitions, options.limit, divided=options.divide, work=options.work
+                )
             loops, sweeps, growth = [], [], []
             for _ in range(options.runs):
                 fill(conn, options.rows)
-                loops.append(by_hand(conn))
+                loops.append(manual_delete_rate(conn))
                 fill(conn, options.rows)
                 rate, grown = ours(app, conn)
                 sweeps.append(rate)
                 growth.append(grown)
-    ratio = median(mine / loop for mine, loop in zip(sweeps, loops, strict=True))
+    ratio = median(sweep_rate / loop for sweep_rate, loop in zip(sweeps, loops, strict=True))
     print(f"by hand {median(loops):,.0f} rows/s, ours {median(sweeps):,.0f} rows/s, ratio {ratio:.2f} (bar {bar})")
     print(f"a row at the end takes {median(growth):.2f} of one at the beginning (bar {FLAT})")
     return int(ratio < bar or median(growth) > FLAT)

@@ -19,7 +19,7 @@ from typing import Any
 
 from measure import process_cpu_s
 
-ANSWER = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\nok"
+RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\nok"
 
 
 class TlsSink:
@@ -33,9 +33,9 @@ class TlsSink:
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         if hasattr(os, "sched_setaffinity") and len(cores := os.sched_getaffinity(0)) > 1:
             os.sched_setaffinity(self._process.pid, {max(cores)})  # as the plain one
-        self.port = self._number()
+        self.port = self._read_int()
 
-    def _number(self) -> int:
+    def _read_int(self) -> int:
         assert self._process.stdout is not None
         return int(self._process.stdout.readline())
 
@@ -48,7 +48,7 @@ class TlsSink:
         assert self._process.stdin is not None
         self._process.stdin.write("posts\n")
         self._process.stdin.flush()
-        return self._number()
+        return self._read_int()
 
     def stop(self) -> None:
         """End it: its standard input closes."""
@@ -101,16 +101,16 @@ class _Receiver(asyncio.Protocol):
         assert isinstance(transport, asyncio.Transport) or hasattr(transport, "write")
         self._transport: Any = transport
         self._parser = httptools.HttpRequestParser(self)
-        self._answers = 0
+        self._pending_responses = 0
 
     def data_received(self, data: bytes) -> None:
-        self._answers = 0
+        self._pending_responses = 0
         self._parser.feed_data(data)
-        if self._answers:
-            self._transport.write(ANSWER * self._answers)
+        if self._pending_responses:
+            self._transport.write(RESPONSE * self._pending_responses)
 
     def on_message_complete(self) -> None:
-        self._answers += 1
+        self._pending_responses += 1
         if self._parser.get_method() == b"POST":
             _Receiver.posts += 1
 

@@ -69,15 +69,15 @@ def fill_ours(arguments: argparse.Namespace) -> None:
 
 def ours(arguments: argparse.Namespace) -> Figures:
     app = application(arguments)
-    cpu, begun = cpu_seconds(), time.perf_counter()
+    cpu, started_at = cpu_seconds(), time.perf_counter()
     app.run(until_idle=True)
-    took, cpu = time.perf_counter() - begun, cpu_seconds() - cpu
+    elapsed_s, cpu = time.perf_counter() - started_at, cpu_seconds() - cpu
     app.close()
     assert_all_delivered(arguments.file, arguments.count)
     assert_full(arguments.file)
     if arguments.check:
         assert_verified(arguments.file)
-    return {"value": arguments.count / took, "cpu_us": cpu / arguments.count * 1e6}
+    return {"value": arguments.count / elapsed_s, "cpu_us": cpu / arguments.count * 1e6}
 
 
 def peer(arguments: argparse.Namespace) -> Figures:
@@ -98,14 +98,14 @@ async def _post_all(arguments: argparse.Namespace) -> Figures:
 
         async def post() -> None:
             while bodies:
-                async with session.post(url, data=bodies.pop(), headers=headers) as answer:
-                    await answer.read()
-                    assert answer.status == 200
+                async with session.post(url, data=bodies.pop(), headers=headers) as response:
+                    await response.read()
+                    assert response.status == 200
 
-        cpu, begun = cpu_seconds(), time.perf_counter()
+        cpu, started_at = cpu_seconds(), time.perf_counter()
         await asyncio.gather(*(post() for _ in range(CONNECTIONS)))
-        took, cpu = time.perf_counter() - begun, cpu_seconds() - cpu
-    return {"value": arguments.count / took, "cpu_us": cpu / arguments.count * 1e6}
+        elapsed_s, cpu = time.perf_counter() - started_at, cpu_seconds() - cpu
+    return {"value": arguments.count / elapsed_s, "cpu_us": cpu / arguments.count * 1e6}
 
 
 if __name__ == "__main__":

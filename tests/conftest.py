@@ -26,10 +26,10 @@ os.environ.pop("GITHUB_ACTIONS", None)
 def pytest_configure(config: pytest.Config) -> None:
     """Chooses the place of temporary folders. Imports Hypothesis here, after its bytecode may be kept."""
     from hypothesis import settings
-    from tests.services.process import quick_place
+    from tests.services.process import fast_temp_dir
 
     config.pluginmanager.import_plugin("tests.services.not_run")
-    os.environ.setdefault("PYTEST_DEBUG_TEMPROOT", str(quick_place()))
+    os.environ.setdefault("PYTEST_DEBUG_TEMPROOT", str(fast_temp_dir()))
 
     # How long an example takes says how busy the machine is, and nothing about the code.
     settings.register_profile("redrive", deadline=None)
@@ -41,22 +41,22 @@ def pytest_pycollect_makeitem() -> Generator[None, object, object]:
     """Expand a ``full_except`` mark into a ``full`` mark on each case that it does not name."""
     cases = yield
     if isinstance(cases, list) and cases and (mark := cases[0].get_closest_marker("full_except")):
-        kept = {case for wanted in mark.args for case in _default_cases(cases, wanted)}
-        for case in set(cases) - kept:
+        default_cases = {case for case_id in mark.args for case in _default_cases(cases, case_id)}
+        for case in set(cases) - default_cases:
             case.add_marker(pytest.mark.full)
     return cases
 
 
-def _default_cases(cases: list[pytest.Function], wanted: str) -> list[pytest.Function]:
+def _default_cases(cases: list[pytest.Function], case_id: str) -> list[pytest.Function]:
     """Return the cases with a parameter ID. Fail if there are none, or the test would silently leave `make test`."""
     ids = {
         case: case.callspec.id for case in cases if hasattr(case, "callspec") and not case.get_closest_marker("full")
     }
-    found = [case for case, name in ids.items() if f"-{wanted}-" in f"-{name}-"]
-    if not found:
-        problem = f"full_except({wanted!r}) matches no case; choose from {list(ids.values())}"
+    matches = [case for case, name in ids.items() if f"-{case_id}-" in f"-{name}-"]
+    if not matches:
+        problem = f"full_except({case_id!r}) matches no case; choose from {list(ids.values())}"
         raise pytest.Collector.CollectError(f"{cases[0].originalname}: {problem}")
-    return found
+    return matches
 
 
 def pytest_collection_finish() -> None:
@@ -68,9 +68,9 @@ def pytest_collection_finish() -> None:
 @pytest.fixture(autouse=True)
 def logging_not_set_up() -> Iterator[None]:
     """The command line sets the ``redrive`` logger up for its process; here many commands, and fixtures, share one."""
-    _not_set_up(logging.getLogger("redrive"))
+    _reset_logger(logging.getLogger("redrive"))
     yield
-    _not_set_up(logging.getLogger("redrive"))
+    _reset_logger(logging.getLogger("redrive"))
 
 
 @pytest.fixture(autouse=True)
@@ -81,7 +81,7 @@ def dead_letter_log_reset() -> None:
     DEATHS._since, DEATHS._count = -60.0, 0
 
 
-def _not_set_up(log: logging.Logger) -> None:
+def _reset_logger(log: logging.Logger) -> None:
     log.setLevel(logging.NOTSET)
     log.propagate = True
     log.handlers.clear()
@@ -94,9 +94,9 @@ def postgres() -> Iterator[PostgresServer]:
     Tests share it: none may restart it, change its settings or end sessions other than their own.
     """
     from tests.services.postgres import PostgresServer
-    from tests.services.process import quick_place
+    from tests.services.process import fast_temp_dir
 
-    folder = quick_place() / f"redrive-pg-{os.getpid()}-{os.urandom(3).hex()}"
+    folder = fast_temp_dir() / f"redrive-pg-{os.getpid()}-{os.urandom(3).hex()}"
     with PostgresServer.start(folder, durable=False) as server:
         yield server
 

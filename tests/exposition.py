@@ -32,23 +32,23 @@ class Page:
 
     def __call__(self, name: str, **labels: str) -> float:
         """The sum of the samples of that name that have these labels among theirs."""
-        wanted = set(labels.items())
-        found = [
+        required_labels = set(labels.items())
+        values = [
             value
             for metric in self.metrics.values()
-            for (sample, has), value in metric.samples.items()
-            if sample == name and wanted <= has
+            for (sample, sample_labels), value in metric.samples.items()
+            if sample == name and required_labels <= sample_labels
         ]
-        return sum(found)
+        return sum(values)
 
     def all(self, name: str, *labels: str) -> dict[tuple[str, ...], float]:
         """The samples of a name that are not 0, by the values of these labels."""
-        found: dict[tuple[str, ...], float] = {}
-        for (_, has), value in self.metrics[name].samples.items():
+        totals: dict[tuple[str, ...], float] = {}
+        for (_, sample_labels), value in self.metrics[name].samples.items():
             if value:
-                key = tuple(dict(has)[label] for label in labels)
-                found[key] = found.get(key, 0) + value
-        return found
+                key = tuple(dict(sample_labels)[label] for label in labels)
+                totals[key] = totals.get(key, 0) + value
+        return totals
 
 
 def read(text: str) -> Page:
@@ -68,13 +68,15 @@ def read(text: str) -> Page:
             continue
         match = _SAMPLE.fullmatch(line)
         assert match, line
-        name, inside, value = match.groups()
+        name, label_text, value = match.groups()
         metric = metrics[current]
         assert name in [current + suffix for suffix in _SUFFIXES.get(metric.kind, ("",))], line
-        labels = _LABEL.findall(inside or "")
-        assert "".join(f'{label}="{text}",' for label, text in labels) == f"{inside}," * bool(inside), line
-        plain = {(label, re.sub(r"\\(.)", lambda m: "\n" if m[1] == "n" else m[1], text)) for label, text in labels}
-        key = (name, frozenset(plain))
+        labels = _LABEL.findall(label_text or "")
+        assert "".join(f'{label}="{text}",' for label, text in labels) == f"{label_text}," * bool(label_text), line
+        unescaped_labels = {
+            (label, re.sub(r"\\(.)", lambda m: "\n" if m[1] == "n" else m[1], text)) for label, text in labels
+        }
+        key = (name, frozenset(unescaped_labels))
         assert key not in metric.samples, f"twice: {line}"
         metric.samples[key] = float(value)
     return Page(metrics)

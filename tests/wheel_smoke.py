@@ -25,9 +25,11 @@ REDRIVE = Path(sys.prefix, "bin", "redrive")
 
 
 def cli(*arguments: str, code: int = 0) -> str:
-    done = subprocess.run([REDRIVE, *arguments], capture_output=True, text=True, timeout=120, check=False)
-    assert done.returncode == code, f"{arguments} exited with {done.returncode}:\n{done.stdout}{done.stderr}"
-    return done.stdout
+    process = subprocess.run([REDRIVE, *arguments], capture_output=True, text=True, timeout=120, check=False)
+    assert process.returncode == code, (
+        f"{arguments} exited with {process.returncode}:\n{process.stdout}{process.stderr}"
+    )
+    return process.stdout
 
 
 def wait_for(description: str, condition: Callable[[], T | None]) -> T:
@@ -51,17 +53,17 @@ def worker_with_console() -> Iterator[str]:
 
 def run_job() -> None:
     app = redrive.Redrive("sqlite:///redrive.db")
-    seen: list[object] = []
+    payloads: list[object] = []
 
     @app.handler("echo")
     async def echo(ctx: object, payload: object) -> None:
-        seen.append(payload)
+        payloads.append(payload)
 
     app.enqueue("echo", {"n": 1}, key="k")
     app.enqueue("echo", {"n": 1}, key="k")
     app.run(until_idle=True)
     app.close()
-    assert seen == [{"n": 1}], seen
+    assert payloads == [{"n": 1}], payloads
 
 
 def send_rejected_webhook(inbox: SandboxReceiver) -> None:

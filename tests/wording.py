@@ -14,10 +14,10 @@ def mentions(text: str | None, *facts: str, at_start: bool = False) -> bool:
     With ``at_start``, the text must begin with the first fact.
     """
     find = re.match if at_start else re.search
-    return find(_GAP.join(map(_whole, facts)), text or "") is not None
+    return find(_GAP.join(map(_whole_word_pattern, facts)), text or "") is not None
 
 
-def _whole(fact: str) -> str:
+def _whole_word_pattern(fact: str) -> str:
     before = r"(?<!\w)(?<!\d[.,])" if fact[0].isalnum() else ""
     after = r"(?!\w|[.,]\d)" if fact[-1].isalnum() else ""
     return before + re.escape(fact) + after

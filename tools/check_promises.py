@@ -44,19 +44,19 @@ def malformed(sections: dict[str, Any]) -> Iterator[str]:
     yield from (f"written twice: {sentence}" for sentence, n in sentences.items() if n > 1)
 
 
-def unshown(promised: set[str], later: set[str], marked: dict[str, Marks]) -> Iterator[str]:
+def untested_promises(promised: set[str], later: set[str], marked: dict[str, Marks]) -> Iterator[str]:
     """Promises without a test, and marks that show nothing."""
     always = {name for marks in marked.values() if "full" not in marks.names for name in marks.promises}
     sometimes = {name for marks in marked.values() for name in marks.promises}
     for name in sorted(promised - always):
         yield f"{name}: " + ("only `make test-full` shows it" if name in sometimes else "no test shows it")
     for test, marks in marked.items():
-        yield from (f"{test} {why}" for mark, why in NOT_SHOWING.items() if mark in marks.names)
+        yield from (f"{test} {reason}" for mark, reason in NOT_SHOWING.items() if mark in marks.names)
         for name in sorted(marks.promises - promised):
             yield f"{test} shows {name}, which is " + (LATER if name in later else f"no promise of {INDEX}")
 
 
-def idle(mutant: Mutant, marked: dict[str, Marks]) -> bool:
+def lacks_promise_test(mutant: Mutant, marked: dict[str, Marks]) -> bool:
     """Whether a planted fault turns no test of a promise red."""
     return not any(test.split("[", 1)[0] in marked for test in mutant.tests)
 
@@ -74,10 +74,12 @@ def main() -> int:
         promised = {name for promises in sections.values() for name in promises}
         if not promised:
             problems.append("no promises: nothing was checked")
-        problems += unshown(promised, later, marked)
-        problems += [f"mutant {m.name}: none of its tests shows a promise" for m in mutants if idle(m, marked)]
-        fine = f"{len(promised)} promises shown by {len(marked)} tests and {len(mutants)} planted faults"
-        return report("promises", problems, f"{fine}; {len(later)} {LATER}")
+        problems += untested_promises(promised, later, marked)
+        problems += [
+            f"mutant {m.name}: none of its tests shows a promise" for m in mutants if lacks_promise_test(m, marked)
+        ]
+        summary = f"{len(promised)} promises shown by {len(marked)} tests and {len(mutants)} planted faults"
+        return report("promises", problems, f"{summary}; {len(later)} {LATER}")
     return report("promises", problems, "")
 
 

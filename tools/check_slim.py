@@ -22,7 +22,7 @@ LEDGERS = ["redrive.ledger.sqlite", "redrive.ledger.postgres"]
 
 # What is done in the fresh interpreter -> what may not have been loaded by it. Until an application names
 # a ledger, no driver is in use, the standard library's included.
-LOOKS = {
+FORBIDDEN_BY_STATEMENT = {
     "import redrive": [*NEVER, "sqlite3"],
     "import redrive; redrive.Redrive": NEVER,
     "from redrive.client import Client": [*CLI, *WEB, *BROKERS, *DRIVERS, *HEAVY, "sqlite3"],
@@ -38,10 +38,10 @@ def loaded_by(statement: str) -> set[str]:
         f"{statement}\n"
         "print(json.dumps(sorted(set(sys.modules) - before)))"
     )
-    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise SystemExit(f"slim: `{statement}` failed:\n{done.stderr}")
-    return set(json.loads(done.stdout.splitlines()[-1]))
+    process = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=False)
+    if process.returncode != 0:
+        raise SystemExit(f"slim: `{statement}` failed:\n{process.stderr}")
+    return set(json.loads(process.stdout.splitlines()[-1]))
 
 
 def unwanted(modules: set[str], forbidden: list[str]) -> list[str]:
@@ -52,14 +52,16 @@ def unwanted(modules: set[str], forbidden: list[str]) -> list[str]:
 def main() -> int:
     """Exit status: 1 when an import loads what it should not."""
     failed = False
-    for statement, forbidden in LOOKS.items():
+    for statement, forbidden in FORBIDDEN_BY_STATEMENT.items():
         modules = loaded_by(statement)
         if "redrive" not in modules:
             raise SystemExit("slim: redrive was not loaded by its own import: nothing was checked")
-        found = unwanted(modules, forbidden)
-        failed = failed or bool(found)
+        heavy_modules = unwanted(modules, forbidden)
+        failed = failed or bool(heavy_modules)
         verdict = (
-            f"loads {', '.join(found)}" if found else f"ok, {len(modules)} modules, none of {len(forbidden)} heavy"
+            f"loads {', '.join(heavy_modules)}"
+            if heavy_modules
+            else f"ok, {len(modules)} modules, none of {len(forbidden)} heavy"
         )
         print(f"slim: `{statement}`: {verdict}")
     return int(failed)

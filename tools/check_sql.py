@@ -53,19 +53,19 @@ def strings(tree: ast.Module) -> Iterator[tuple[int, str, bool]]:
 
 def functions(files: Iterable[Path]) -> Iterator[str]:
     """What is wrong with where functions of the schema are created."""
-    homes: dict[str, Path] = {}
-    seen: set[str] = set()
+    defining_files: dict[str, Path] = {}
+    signatures: set[str] = set()
     for path in files:
         for match in FUNCTION.finditer(path.read_text(encoding="utf-8")):
-            again, name, parameters = match.groups()
+            or_replace, name, parameters = match.groups()
             signature = name + " ".join(parameters.split())
             if path.parent.name != "functions":
                 yield f"{path}: function {name} belongs into functions/"
-            elif not again:
+            elif not or_replace:
                 yield f"{path}: function {name}: write CREATE OR REPLACE, since it is installed again and again"
-            elif homes.setdefault(name, path) != path or signature in seen:
-                yield f"{path}: function {name} is created in {homes[name].name} already"
-            seen.add(signature)
+            elif defining_files.setdefault(name, path) != path or signature in signatures:
+                yield f"{path}: function {name} is created in {defining_files[name].name} already"
+            signatures.add(signature)
 
 
 def main() -> int:
@@ -77,8 +77,8 @@ def main() -> int:
     for path in sources:
         for line, text, formatted in strings(ast.parse(path.read_text(encoding="utf-8"))):
             if STATEMENT.search(text) or (formatted and FORMATTED.search(text)):
-                shown = " ".join(text.split())[:80]
-                problems.append(f"{path.relative_to(root)}:{line}: SQL in Python: {shown}")
+                excerpt = " ".join(text.split())[:80]
+                problems.append(f"{path.relative_to(root)}:{line}: SQL in Python: {excerpt}")
     if not sources:
         problems.append("no Python under src: nothing was checked")
     return report("sql", problems, f"{len(sources)} Python files under src")

@@ -33,30 +33,30 @@ for name in {modules}:
 
 def run(command: list[str], cwd: Path) -> str:
     """Run and return the output; leave with all of it when the command fails."""
-    done = subprocess.run(
+    process = subprocess.run(
         command, cwd=cwd, env=clean_environ(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
         timeout=300, check=False,
     )  # fmt: skip
-    if done.returncode != 0:
-        shown = " ".join([Path(command[0]).name, *command[1:]])
-        raise SystemExit(f"wheel: `{shown}` failed with {done.returncode}:\n{done.stdout}")
-    return done.stdout
+    if process.returncode != 0:
+        command_line = " ".join([Path(command[0]).name, *command[1:]])
+        raise SystemExit(f"wheel: `{command_line}` failed with {process.returncode}:\n{process.stdout}")
+    return process.stdout
 
 
 def missing_and_extra(names: set[str], root: Path, stubs: Iterable[str] = ()) -> list[str]:
     """Compare a wheel's entries with the files under src and the generated ``stubs``."""
     source = root / "src"
-    wanted = set(stubs) | {
+    expected = set(stubs) | {
         path.relative_to(source).as_posix()
         for path in source.rglob("*")
         if path.is_file() and not any(is_generated(part) for part in path.relative_to(source).parts)
     }
-    got = {name for name in names if ".dist-info/" not in name}
-    problems = [f"not in the wheel: {name}" for name in sorted(wanted - got)]
-    problems += [f"in the wheel, not under src: {name}" for name in sorted(got - wanted)]
-    if "redrive/py.typed" not in got:
+    packaged = {name for name in names if ".dist-info/" not in name}
+    problems = [f"not in the wheel: {name}" for name in sorted(expected - packaged)]
+    problems += [f"in the wheel, not under src: {name}" for name in sorted(packaged - expected)]
+    if "redrive/py.typed" not in packaged:
         problems.append("no py.typed: type checkers would ignore the package's types")
-    if not any(name.endswith(".sql") for name in got):
+    if not any(name.endswith(".sql") for name in packaged):
         problems.append("no .sql file: the ledger could not work")
     if not any(name.endswith("/LICENSE") for name in names):
         problems.append("no LICENSE")
@@ -76,10 +76,10 @@ def released_modules() -> list[str]:
     ]
 
 
-def build(place: Path) -> Path:
+def build(work_dir: Path) -> Path:
     """Build the wheel and check its contents."""
-    run([sys.executable, "-m", "build", "--no-isolation", "--outdir", str(place / "dist"), str(ROOT)], place)
-    (wheel,) = (place / "dist").glob("*.whl")
+    run([sys.executable, "-m", "build", "--no-isolation", "--outdir", str(work_dir / "dist"), str(ROOT)], work_dir)
+    (wheel,) = (work_dir / "dist").glob("*.whl")
     with zipfile.ZipFile(wheel) as archive:
         problems = missing_and_extra(set(archive.namelist()), ROOT, alias_stubs())
     if problems:
@@ -104,20 +104,20 @@ def check_imports(venv: Path) -> None:
 
 def check_locked(wheel: Path, venv: Path) -> None:
     """Check the wheel with locked dependencies, first without extras and then with all of them."""
-    python, place = str(venv_python(venv)), venv.parent
-    quick_install(venv, [str(wheel)], cwd=place)
-    version = run([str(venv / "bin/redrive"), "--version"], place).strip()
+    python, work_dir = str(venv_python(venv)), venv.parent
+    quick_install(venv, [str(wheel)], cwd=work_dir)
+    version = run([str(venv / "bin/redrive"), "--version"], work_dir).strip()
     if PROJECT["version"] not in version:
         raise SystemExit(f"wheel: `redrive --version` printed {version!r}; expected {PROJECT['version']}")
-    print(run([python, "-I", str(ROOT / "tools/check_slim.py")], place).strip())
+    print(run([python, "-I", str(ROOT / "tools/check_slim.py")], work_dir).strip())
     smoke_test(venv, "wheel without extras", "--no-console")
-    quick_install(venv, [f"{wheel}[{','.join(PROJECT['optional-dependencies'])}]"], cwd=place)
+    quick_install(venv, [f"{wheel}[{','.join(PROJECT['optional-dependencies'])}]"], cwd=work_dir)
     smoke_test(venv, "wheel")
     check_imports(venv)
     programs = ("api_0_3_0.py", "released_names.py")
     for program in programs:
-        shutil.copy(ROOT / "tests/typing" / program, place)
-    run([sys.executable, "-m", "mypy", "--strict", "--python-executable", python, *programs], place)
+        shutil.copy(ROOT / "tests/typing" / program, work_dir)
+    run([sys.executable, "-m", "mypy", "--strict", "--python-executable", python, *programs], work_dir)
     print("wheel: a program written for 0.3.0 passes mypy", flush=True)
 
 

@@ -58,7 +58,7 @@ def clean_environ() -> dict[str, str]:
 
 def _run(command: list[str], *, cwd: Path = ROOT, **settings: str) -> tuple[int, str]:
     """Exit code and combined output, with the places packages come from taken out."""
-    done = subprocess.run(
+    process = subprocess.run(
         command,
         cwd=cwd,
         env=clean_environ() | settings,
@@ -67,9 +67,9 @@ def _run(command: list[str], *, cwd: Path = ROOT, **settings: str) -> tuple[int,
         text=True,
         check=False,
     )
-    text = re.sub(r"(?m)^.*Looking in (?:indexes|links):.*\n?", "", done.stdout)
+    text = re.sub(r"(?m)^.*Looking in (?:indexes|links):.*\n?", "", process.stdout)
     text = re.sub(r"https?://[^\s'\")]+", "<package index>", text)
-    return done.returncode, re.sub(r"host='[^']*'", "host=<package index>", text)
+    return process.returncode, re.sub(r"host='[^']*'", "host=<package index>", text)
 
 
 def _works(python: Path) -> bool:
@@ -161,10 +161,10 @@ def _tail(text: str, lines: int = 25) -> str:
 
 def dev_group(pyproject: dict[str, Any], name: str = "dev") -> list[str]:
     """The requirements of a dependency group (PEP 735), so that no particular pip version is needed."""
-    found: list[str] = []
+    requirements: list[str] = []
     for entry in pyproject["dependency-groups"][name]:
-        found.extend(dev_group(pyproject, entry["include-group"]) if isinstance(entry, dict) else [entry])
-    return found
+        requirements.extend(dev_group(pyproject, entry["include-group"]) if isinstance(entry, dict) else [entry])
+    return requirements
 
 
 def fingerprint(pyproject: dict[str, Any], python: str, lock: str) -> str:
@@ -186,27 +186,27 @@ def ensure(base: Path, venv: Path, *, runtime_only: bool = False, bench: bool = 
     """Bring ``venv`` up to date. False when there was nothing to do. Raises `SetupFailed`."""
     pyproject = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
     lock = LOCK.read_text(encoding="utf-8")
-    wanted = "runtime" if runtime_only else "bench" if bench else "dev"
-    enough = list(CONTENTS)[list(CONTENTS).index(wanted) :]
+    level = "runtime" if runtime_only else "bench" if bench else "dev"
+    sufficient_levels = list(CONTENTS)[list(CONTENTS).index(level) :]
     stamp = venv / STAMP
     python = venv_python(venv)
     if _works(python):
-        print_of = fingerprint(pyproject, _version_of(python), lock)
-        done = json.loads(stamp.read_text()) if stamp.exists() else {}
-        if print_of in map(done.get, enough):
+        current_fingerprint = fingerprint(pyproject, _version_of(python), lock)
+        installed = json.loads(stamp.read_text()) if stamp.exists() else {}
+        if current_fingerprint in map(installed.get, sufficient_levels):
             return False
     else:
         make_venv(base, venv)
-        print_of, done = fingerprint(pyproject, _version_of(python), lock), {}
-    print(f"setup: installing {CONTENTS[wanted]} into {venv.name} (Python {_version_of(python)})", flush=True)
+        current_fingerprint, installed = fingerprint(pyproject, _version_of(python), lock), {}
+    print(f"setup: installing {CONTENTS[level]} into {venv.name} (Python {_version_of(python)})", flush=True)
     stamp.unlink(missing_ok=True)
     if runtime_only:
         pip_install(venv, ["--editable", "."])
     else:
-        quick_install(venv, ["--editable", ".[asyncio,console,postgres]", *dev_group(pyproject, wanted)])
-    done[wanted] = print_of
+        quick_install(venv, ["--editable", ".[asyncio,console,postgres]", *dev_group(pyproject, level)])
+    installed[level] = current_fingerprint
     with tempfile.NamedTemporaryFile("w", dir=venv, delete=False) as handle:
-        json.dump(done, handle)
+        json.dump(installed, handle)
     Path(handle.name).replace(stamp)
     return True
 
@@ -219,9 +219,18 @@ def renew_lock(base: Path, venv: Path) -> None:
     if not _works(venv_python(venv)):
         make_venv(base, venv)
     pip_install(venv, ["uv"])
-    plain = ["--no-header", "--no-annotate", "--no-emit-index-url"]
-    wanted = ["--universal", "--upgrade", "--all-extras", "--group", "bench", "pyproject.toml"]
-    command = [str(venv / "bin" / "uv"), "pip", "compile", "--quiet", *plain, *wanted, "--output-file", str(LOCK)]
+    output_options = ["--no-header", "--no-annotate", "--no-emit-index-url"]
+    resolve_options = ["--universal", "--upgrade", "--all-extras", "--group", "bench", "pyproject.toml"]
+    command = [
+        str(venv / "bin" / "uv"),
+        "pip",
+        "compile",
+        "--quiet",
+        *output_options,
+        *resolve_options,
+        "--output-file",
+        str(LOCK),
+    ]
     code, text = _run(command)
     if code != 0:
         raise SetupFailed(f"uv could not find versions that fit together:\n{_tail(text)}")

@@ -70,41 +70,43 @@ class TestIndex:
     def _module(self, file: Path) -> Module:
         if file not in self._modules:
             self._modules[file] = Module()  # first, so that a circular import ends
-            self._read(file, self._modules[file])
+            self._read_module(file, self._modules[file])
         return self._modules[file]
 
-    def _read(self, file: Path, module: Module) -> None:
+    def _read_module(self, file: Path, module: Module) -> None:
         body = _flatten(ast.parse(file.read_text(encoding="utf-8")).body)
-        everywhere = _pytestmark(body)
+        module_marks = _pytestmark(body)
         for node in body:
             if isinstance(node, ast.ImportFrom):
-                self._import(file, node, module)
+                self._add_import(file, node, module)
             elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and node.name.startswith("test"):
-                module.tests[node.name] = _marks(node.decorator_list) | everywhere
+                module.tests[node.name] = _marks(node.decorator_list) | module_marks
             elif isinstance(node, ast.ClassDef):
-                self._class(node, module, everywhere)
+                self._add_class(node, module, module_marks)
         for tests in module.classes.values():
-            for name, marks_of in tests.items():
-                tests[name] = marks_of | everywhere
+            for name, test_marks in tests.items():
+                tests[name] = test_marks | module_marks
 
-    def _import(self, file: Path, node: ast.ImportFrom, module: Module) -> None:
-        source = self._find(file, node)
-        other = self._module(source) if source is not None else Module()
+    def _add_import(self, file: Path, node: ast.ImportFrom, module: Module) -> None:
+        source = self._resolve_import(file, node)
+        imported = self._module(source) if source is not None else Module()
         for alias in node.names:
-            whole = self._find(file, ast.ImportFrom(f"{node.module or ''}.{alias.name}".lstrip("."), [], node.level))
-            if whole is not None:
+            submodule_path = self._resolve_import(
+                file, ast.ImportFrom(f"{node.module or ''}.{alias.name}".lstrip("."), [], node.level)
+            )
+            if submodule_path is not None:
                 # `from tests.contract import suite`: its classes can be bases here, and are not tests here.
-                bases = self._module(whole).classes.items()
+                bases = self._module(submodule_path).classes.items()
                 module.classes.update({name: dict(tests) for name, tests in bases if not name.startswith("Test")})
             elif alias.name == "*":
-                module.tests.update(other.tests)
-                module.classes.update({name: dict(tests) for name, tests in other.classes.items()})
-            elif alias.name in other.tests:
-                module.tests[alias.asname or alias.name] = other.tests[alias.name]
-            elif alias.name in other.classes:
-                module.classes[alias.asname or alias.name] = dict(other.classes[alias.name])
+                module.tests.update(imported.tests)
+                module.classes.update({name: dict(tests) for name, tests in imported.classes.items()})
+            elif alias.name in imported.tests:
+                module.tests[alias.asname or alias.name] = imported.tests[alias.name]
+            elif alias.name in imported.classes:
+                module.classes[alias.asname or alias.name] = dict(imported.classes[alias.name])
 
-    def _find(self, file: Path, node: ast.ImportFrom) -> Path | None:
+    def _resolve_import(self, file: Path, node: ast.ImportFrom) -> Path | None:
         start = self.root if node.level == 0 else file.parents[node.level - 1]
         target = start.joinpath(*(node.module or "").split("."))
         for candidate in (target.with_suffix(".py"), target / "__init__.py"):
@@ -113,15 +115,15 @@ class TestIndex:
         return None
 
     @staticmethod
-    def _class(node: ast.ClassDef, module: Module, everywhere: Marks) -> None:
-        of_class = _marks(node.decorator_list) | _pytestmark(node.body) | everywhere
+    def _add_class(node: ast.ClassDef, module: Module, everywhere: Marks) -> None:
+        class_marks = _marks(node.decorator_list) | _pytestmark(node.body) | everywhere
         tests: dict[str, Marks] = {}
         for base in reversed(node.bases):
             name = base.id if isinstance(base, ast.Name) else base.attr if isinstance(base, ast.Attribute) else ""
-            tests.update({test: marks | of_class for test, marks in module.classes.get(name, {}).items()})
+            tests.update({test: marks | class_marks for test, marks in module.classes.get(name, {}).items()})
         for item in node.body:
             if isinstance(item, ast.FunctionDef | ast.AsyncFunctionDef) and item.name.startswith("test"):
-                tests[item.name] = _marks(item.decorator_list) | of_class
+                tests[item.name] = _marks(item.decorator_list) | class_marks
         module.classes[node.name] = tests
 
 
@@ -137,11 +139,11 @@ def _flatten(body: list[ast.stmt]) -> list[ast.stmt]:
 
 def _pytestmark(body: list[ast.stmt]) -> Marks:
     """The marks that ``pytestmark = ...`` puts on everything in a module or a class."""
-    found = Marks()
+    marks = Marks()
     for node in body:
         if isinstance(node, ast.Assign) and any(getattr(t, "id", "") == "pytestmark" for t in node.targets):
-            found |= _marks(node.value.elts if isinstance(node.value, ast.List | ast.Tuple) else [node.value])
-    return found
+            marks |= _marks(node.value.elts if isinstance(node.value, ast.List | ast.Tuple) else [node.value])
+    return marks
 
 
 def _marks(expressions: list[ast.expr]) -> Marks:

@@ -51,19 +51,19 @@ def load(root: Path, index: TestIndex) -> tuple[list[Mutant], list[str]]:
     problems: list[str] = []
     for number, entry in enumerate(tomllib.loads(registry.read_text(encoding="utf-8")).get("mutant", []), 1):
         label = f"mutant {entry.get('name', f'number {number}')}"
-        found = _shape(entry)
-        if found:
-            problems += [f"{label}: {problem}" for problem in found]
+        field_problems = _field_problems(entry)
+        if field_problems:
+            problems += [f"{label}: {problem}" for problem in field_problems]
             continue
         mutant = Mutant(**{**entry, "tests": tuple(entry["tests"])})
-        if any(mutant.name == other.name for other in mutants):
+        if any(mutant.name == existing.name for existing in mutants):
             problems.append(f"{label}: the name is used twice")
         mutants.append(mutant)
-        problems += [f"{label}: {problem}" for problem in _fit(mutant, root, index)]
+        problems += [f"{label}: {problem}" for problem in _tree_problems(mutant, root, index)]
     return mutants, problems
 
 
-def _shape(entry: dict[str, Any]) -> list[str]:
+def _field_problems(entry: dict[str, Any]) -> list[str]:
     problems = [f"unknown field {name}" for name in sorted(entry.keys() - FIELDS.keys())]
     problems += [f"{name} is missing" for name in FIELDS if name not in entry and name != "quick"]
     problems += [
@@ -74,7 +74,7 @@ def _shape(entry: dict[str, Any]) -> list[str]:
     return problems
 
 
-def _fit(mutant: Mutant, root: Path, index: TestIndex) -> list[str]:
+def _tree_problems(mutant: Mutant, root: Path, index: TestIndex) -> list[str]:
     problems: list[str] = []
     if not KEBAB.fullmatch(mutant.name):
         problems.append("the name is not kebab-case")

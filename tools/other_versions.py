@@ -16,7 +16,7 @@ from pathlib import Path
 
 from environment import ROOT, SetupFailed, clean_environ, ensure, fail, venv_python
 from not_run import BY_NAME, Missing, in_ci, write_report
-from pythons import SUPPORTED, present
+from pythons import SUPPORTED, installed_pythons
 
 ALL = ["tests/unit", "tests/contract"]
 TESTS = [
@@ -25,7 +25,7 @@ TESTS = [
 ]
 # PostgreSQL is left to the main version, since what differs between versions of Python is not in SQL. So are the
 # repository's own tools, which run on no other.
-CHOSEN = ["-k", "not postgres and not pgbouncer", "--ignore=tests/unit/test_repository.py"]
+PYTEST_FILTERS = ["-k", "not postgres and not pgbouncer", "--ignore=tests/unit/test_repository.py"]
 SECOND_PYTHON = BY_NAME["second Python"]
 
 
@@ -36,7 +36,7 @@ def run(python: Path, version: str, tests: list[str], reports: Path) -> str:
         ensure(python, venv)
     except SetupFailed as error:
         fail(str(error))
-    how = [
+    pytest_options = [
         "-m",
         "" if tests is ALL else "not full",
         "-q",
@@ -47,7 +47,7 @@ def run(python: Path, version: str, tests: list[str], reports: Path) -> str:
         "--junitxml",
         str(reports / f"python-{version}.xml"),
     ]
-    command = [str(venv_python(venv)), "-m", "pytest", *how, *tests, *CHOSEN]
+    command = [str(venv_python(venv)), "-m", "pytest", *pytest_options, *tests, *PYTEST_FILTERS]
     print(f"+ {venv.name}/bin/python {' '.join(command[1:])}", flush=True)
     started = time.monotonic()
     code = subprocess.run(command, cwd=ROOT, env=clean_environ(), check=False).returncode
@@ -59,7 +59,7 @@ def report_not_run(full: bool, reports: Path) -> None:
     if in_ci():
         raise SystemExit(f"other Pythons: {Missing([SECOND_PYTHON])}")
     selection = ALL if full else ["-m", "not full", *TESTS]
-    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *selection, *CHOSEN]
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *selection, *PYTEST_FILTERS]
     listing = subprocess.check_output(command, cwd=ROOT, text=True)
     tests = {line: SECOND_PYTHON.name for line in listing.splitlines() if "::" in line}
     write_report(reports / "other-pythons.xml", "version-sensitive tests", tests)
@@ -76,19 +76,19 @@ def main() -> int:
         report_not_run(options.full, options.reports)
         return 0
     main_version = f"{sys.version_info[0]}.{sys.version_info[1]}"
-    machine = present()
-    others = [version for version in SUPPORTED if version in machine and version != main_version]
-    chosen = others if options.full else others[-1:]
+    interpreters = installed_pythons()
+    other_versions = [version for version in SUPPORTED if version in interpreters and version != main_version]
+    selected = other_versions if options.full else other_versions[-1:]
     results: dict[str, str] = {}
     for version in SUPPORTED:
         if version == main_version:
             results[version] = "runs everything (the main environment)"
-        elif version not in machine:
+        elif version not in interpreters:
             results[version] = "absent from this machine"
-        elif version not in chosen:
+        elif version not in selected:
             results[version] = "left to `make test-full`"
         else:
-            results[version] = run(machine[version], version, ALL if options.full else TESTS, options.reports)
+            results[version] = run(interpreters[version], version, ALL if options.full else TESTS, options.reports)
     for version, result in results.items():
         print(f"Python {version}: {result}")
     return int(any("FAILED" in result for result in results.values()))

@@ -18,11 +18,11 @@ PROBE = (
 
 def candidates(version: str) -> list[Path]:
     """Where an interpreter of ``version`` may be, best first."""
-    found = [Path(folder) / f"python{version}" for folder in os.get_exec_path() if folder]
+    on_path = [Path(folder) / f"python{version}" for folder in os.get_exec_path() if folder]
     pyenv = Path(os.environ.get("PYENV_ROOT") or Path.home() / ".pyenv")
     installed = (pyenv / "versions").glob(f"{version}.*/bin/python{version}")
     newest_first = sorted(installed, key=lambda path: _patch(path.parent.parent.name), reverse=True)
-    return [path for path in [*found, *newest_first] if path.exists()]
+    return [path for path in [*on_path, *newest_first] if path.exists()]
 
 
 def _patch(name: str) -> int:
@@ -33,28 +33,28 @@ def _patch(name: str) -> int:
 def probe(python: Path, version: str) -> Path | None:
     """The real interpreter behind ``python`` if it is a final release of ``version`` that runs."""
     try:
-        done = subprocess.run([python, "-I", "-c", PROBE], capture_output=True, text=True, timeout=30, check=False)
+        process = subprocess.run([python, "-I", "-c", PROBE], capture_output=True, text=True, timeout=30, check=False)
     except (OSError, subprocess.TimeoutExpired):
         return None
-    words = done.stdout.strip().split(" ", 3)
-    if done.returncode != 0 or words[:3] != ["cpython", version, "final"]:
+    words = process.stdout.strip().split(" ", 3)
+    if process.returncode != 0 or words[:3] != ["cpython", version, "final"]:
         return None
     return Path(words[3])
 
 
-def present() -> dict[str, Path]:
+def installed_pythons() -> dict[str, Path]:
     """Supported version -> interpreter, for those this machine has."""
-    found: dict[str, Path] = {}
+    interpreters: dict[str, Path] = {}
     for version in SUPPORTED:
         for candidate in candidates(version):
             python = probe(candidate, version)
             if python is not None:
-                found[version] = python
+                interpreters[version] = python
                 break
-    return found
+    return interpreters
 
 
 if __name__ == "__main__":
-    machine = present()
+    machine = installed_pythons()
     for version in SUPPORTED:
         print(f"Python {version}: {'present' if version in machine else 'absent'}")

@@ -217,7 +217,10 @@ def errors() -> Iterator[str]:
 def values(path: str) -> Iterator[str]:
     """List the members of a string enum."""
     members = [member for name, member in source()[path].members.items() if name.isupper()]
-    yield table(("Value", "Description"), [(f"`{one.value[1:-1]}`", description(one) or MISSING) for one in members])
+    yield table(
+        ("Value", "Description"),
+        [(f"`{enum_member.value[1:-1]}`", description(enum_member) or MISSING) for enum_member in members],
+    )
 
 
 # CLI.
@@ -232,23 +235,23 @@ def cli() -> Any:
 def parameters(params: Iterable[Any]) -> str:
     """Format a command's arguments and options."""
     rows = []
-    for one in params:
-        value = one.metavar or one.name.upper()
+    for parameter in params:
+        value = parameter.metavar or parameter.name.upper()
         names = [value]
-        if one.param_type_name == "option":
-            names = [*one.opts, *one.secondary_opts]
-            names[0] += "" if one.is_flag or one.count else f" {value.replace('|', '/')}"
-        notes = [prose(one.help or MISSING).removesuffix(".")]
-        choices = one.type_descriptor.choices or ()
+        if parameter.param_type_name == "option":
+            names = [*parameter.opts, *parameter.secondary_opts]
+            names[0] += "" if parameter.is_flag or parameter.count else f" {value.replace('|', '/')}"
+        notes = [prose(parameter.help or MISSING).removesuffix(".")]
+        choices = parameter.type_descriptor.choices or ()
         if set(choices) == set(Category):
             notes.append("See [categories](errors.md#categories)")
         elif not all(choice in notes[0] for choice in choices):
             notes.append("One of " + ", ".join(f"`{choice}`" for choice in choices))
-        if one.required:
+        if parameter.required:
             notes.append("Required")
-        elif one.show_default and one.default and "default:" not in notes[0]:
-            notes.append(f"Default: `{one.default}`")
-        if not one.hidden:
+        elif parameter.show_default and parameter.default and "default:" not in notes[0]:
+            notes.append(f"Default: `{parameter.default}`")
+        if not parameter.hidden:
             rows.append((", ".join(f"`{name}`" for name in names), ". ".join(notes) + "."))
     return table(("Argument or option", "Description"), rows)
 
@@ -277,8 +280,8 @@ def command(path: str, item: Any) -> Iterator[str]:
     for paragraph in (item.help or MISSING).split("\n\n"):
         example = paragraph.removeprefix("Example: ")
         yield prose(paragraph) if example == paragraph else f"```sh\n{example}\n```"
-    shared = {tuple(one.opts) for one in cli().params if one.name in (*ALWAYS, *GLOBAL)}
-    yield parameters(one for one in item.params if tuple(one.opts) not in shared)
+    shared = {tuple(parameter.opts) for parameter in cli().params if parameter.name in (*ALWAYS, *GLOBAL)}
+    yield parameters(parameter for parameter in item.params if tuple(parameter.opts) not in shared)
     for name, child in getattr(item, "commands", {}).items():
         if not child.hidden:
             yield from command(f"{path} {name}", child)
@@ -304,10 +307,14 @@ def python_api() -> Iterator[str]:
                 listed[cls.canonical_path] = cls
                 yield from definition(f"app.{name}", cls, constructor=False)
     yield "## Argument and result types"
-    methods = [one for cls in listed.values() if cls.is_class for one in public(cls) if one.is_function]
-    hints = [hint for one in methods for hint in (one.returns, *(each.annotation for each in one.parameters))]
+    methods = [method for cls in listed.values() if cls.is_class for method in public(cls) if method.is_function]
+    hints = [
+        hint
+        for method in methods
+        for hint in (method.returns, *(parameter.annotation for parameter in method.parameters))
+    ]
     records = [cls for cls in listed.values() if cls.is_class and "dataclass" in cls.labels]
-    hints += [one.annotation for cls in records for one in public(cls) if one.is_attribute]
+    hints += [attribute.annotation for cls in records for attribute in public(cls) if attribute.is_attribute]
     for name, path in sorted({(cls.name, cls.canonical_path) for cls in named_types(hints)}):
         if path not in listed:
             yield from (f"### {name}", description(source()[path]), f"Defined in `{path.rpartition('.')[0]}`.")
@@ -328,7 +335,7 @@ def public(cls: Any) -> list[Any]:
     is_exception = any("Exception" in str(name) for base in cls.mro() for name in base.bases)
     members = cls.members if is_exception else cls.all_members
     internal = INTERNAL.get(cls.name, "").split()
-    return [one for name, one in members.items() if name[0] != "_" and name not in internal]
+    return [member for name, member in members.items() if name[0] != "_" and name not in internal]
 
 
 def default_value(expression: Any, hint: Any, owner: Any) -> Any:
@@ -373,21 +380,21 @@ def fields(cls: Any) -> str:
     """List a class's fields, enum members and documented attributes."""
     declared = declared_options(cls)
     described = {name: prose(option.description) for name, option in declared.items()} | attributes(cls)
-    arguments = {one.name for one in sections(cls, "parameters")}
+    arguments = {parameter.name for parameter in sections(cls, "parameters")}
     lines = []
-    for one in public(cls):
-        text = " ".join((described.get(one.name) or description(one)).split())
+    for member in public(cls):
+        text = " ".join((described.get(member.name) or description(member)).split())
         is_field = "dataclass" in cls.labels or "__init__" not in cls.all_members
-        if one.is_attribute and (text or (is_field and one.name not in arguments)):
-            hint = f": {one.annotation}" if one.annotation else ""
+        if member.is_attribute and (text or (is_field and member.name not in arguments)):
+            hint = f": {member.annotation}" if member.annotation else ""
             has_default = (
-                one.value and is_field and one.name not in declared and not str(one.value).startswith("field(")
+                member.value and is_field and member.name not in declared and not str(member.value).startswith("field(")
             )
-            default = f" = {default_value(one.value, one.annotation, one)}" if has_default else ""
-            if one.name in declared:
-                is_required = "MISSING" in str(one.value)
-                default = "" if is_required else f" = {literal(declared[one.name].default)}"
-            lines.append(f"- `{one.name}{hint}{default}`" + (f": {text}" if text else ""))
+            default = f" = {default_value(member.value, member.annotation, member)}" if has_default else ""
+            if member.name in declared:
+                is_required = "MISSING" in str(member.value)
+                default = "" if is_required else f" = {literal(declared[member.name].default)}"
+            lines.append(f"- `{member.name}{hint}{default}`" + (f": {text}" if text else ""))
     return "\n".join(lines)
 
 
@@ -396,8 +403,8 @@ def definition(title: str, item: Any, *, constructor: bool = True, level: int = 
     yield f"{'#' * level} `{title}`"
     function = item.members.get("__init__") if item.is_class else item
     if constructor and function is not None and function.is_function and function.lineno:  # 0 if generated
-        for one in function.parameters:
-            one.default = default_value(one.default, one.annotation, function)
+        for parameter in function.parameters:
+            parameter.default = default_value(parameter.default, parameter.annotation, function)
         keyword = "async def" if "async" in function.labels else "def"
         signature = function.signature(return_type=True).replace("(/, ", "(")  # self is omitted
         yield f"```python\n{keyword} {signature}: ...\n```"
@@ -405,15 +412,18 @@ def definition(title: str, item: Any, *, constructor: bool = True, level: int = 
     if item.is_class and (bases := [base for base in item.resolved_bases if base.name in source()["redrive"].exports]):
         yield f"Subclass of `{bases[0].name}`."
     yield table(
-        ("Argument", "Description"), [(f"`{one.name}`", prose(one.description)) for one in sections(item, "parameters")]
+        ("Argument", "Description"),
+        [(f"`{parameter.name}`", prose(parameter.description)) for parameter in sections(item, "parameters")],
     )
     if item.is_class:
         yield fields(item)
     for kind in ("returns", "yields"):
-        yield from (f"**{kind.title()}:** {prose(one.description)}" for one in sections(item, kind))
-    yield from (f"**Raises** `{one.annotation}`: {prose(one.description)}" for one in sections(item, "raises"))
-    yield from (f"**{one.kind.title()}:** {prose(one.contents)}" for one in sections(item, "admonition"))
-    for method in sorted(public(item), key=lambda one: one.name) if item.is_class else ():
+        yield from (f"**{kind.title()}:** {prose(section.description)}" for section in sections(item, kind))
+    yield from (f"**Raises** `{raised.annotation}`: {prose(raised.description)}" for raised in sections(item, "raises"))
+    yield from (
+        f"**{admonition.kind.title()}:** {prose(admonition.contents)}" for admonition in sections(item, "admonition")
+    )
+    for method in sorted(public(item), key=lambda member: member.name) if item.is_class else ():
         if method.is_function:
             yield from definition(f"{title.removeprefix('redrive.')}.{method.name}", method, level=4)
 

@@ -34,12 +34,12 @@ from tree import is_generated
 from mutants import Mutant, load
 
 ROOT = Path(__file__).resolve().parent.parent
-AT_ONCE = 2
+PARALLEL_RUNS = 2
 REPORT = "build/mutant.xml"
 NOT_RUN = "not run: needs "
 # When each planted text was last changed, in seconds since 1970: bytecode belongs to a file's size and second, and
 # that of another mutant must not be taken for this one's.
-_seconds = itertools.count(1)
+_fake_mtimes = itertools.count(1)
 
 
 def copy_tree(root: Path, target: Path) -> None:
@@ -51,8 +51,8 @@ def run_tests(tree: Path, tests: list[str], timeout: float) -> tuple[int | None,
     """pytest's exit code (None when it ran out of time) and its output."""
     environ = clean_environ()
     environ["PYTHONPATH"] = str(tree / "src")
-    without = [f"-pno:{plugin}" for plugin in ("cacheprovider", "redrive", "schemathesis")]
-    command = [sys.executable, "-m", "pytest", "-x", "-q", *without, "--junitxml", str(tree / REPORT), *tests]
+    disabled_plugins = [f"-pno:{plugin}" for plugin in ("cacheprovider", "redrive", "schemathesis")]
+    command = [sys.executable, "-m", "pytest", "-x", "-q", *disabled_plugins, "--junitxml", str(tree / REPORT), *tests]
     process = subprocess.Popen(
         command,
         cwd=tree,
@@ -75,9 +75,9 @@ def check_baseline(tree: Path, mutants: list[Mutant], timeout: float) -> None:
     """The named tests pass before anything is planted, and they test the copy."""
     probe = [sys.executable, "-c", "import redrive; print(redrive.__file__)"]
     environ = {**clean_environ(), "PYTHONPATH": str(tree / "src")}
-    done = subprocess.run(probe, cwd=tree, env=environ, capture_output=True, text=True, check=False)
-    if not Path(done.stdout.strip() or "/").is_relative_to(tree):
-        raise SystemExit(f"mutants: the copy of redrive is not what would be tested: {done.stdout}{done.stderr}")
+    process = subprocess.run(probe, cwd=tree, env=environ, capture_output=True, text=True, check=False)
+    if not Path(process.stdout.strip() or "/").is_relative_to(tree):
+        raise SystemExit(f"mutants: the copy of redrive is not what would be tested: {process.stdout}{process.stderr}")
     code, output = run_tests(tree, sorted({test for mutant in mutants for test in mutant.tests}), timeout)
     if code != 0:
         raise SystemExit(f"mutants: the named tests do not pass without a mutant:\n{output}")
@@ -86,15 +86,15 @@ def check_baseline(tree: Path, mutants: list[Mutant], timeout: float) -> None:
 def verdict(tree: Path, mutant: Mutant, timeout: float) -> tuple[str, str]:
     """killed, survived, broken or not run; and pytest's output."""
     file = tree / mutant.file
-    original, changed = file.read_text(encoding="utf-8"), file.stat().st_mtime_ns
+    original, original_mtime_ns = file.read_text(encoding="utf-8"), file.stat().st_mtime_ns
     file.write_text(mutant.apply(original), encoding="utf-8")
-    second = next(_seconds)
-    os.utime(file, (second, second))
+    mtime = next(_fake_mtimes)
+    os.utime(file, (mtime, mtime))
     try:
         code, output = run_tests(tree, list(mutant.tests), timeout)
     finally:
         file.write_text(original, encoding="utf-8")
-        os.utime(file, ns=(changed, changed))
+        os.utime(file, ns=(original_mtime_ns, original_mtime_ns))
     if code == 0 and (skipped := read_report(tree / REPORT)):
         return NOT_RUN + skipped[0].requirement, output
     return {None: "killed (time)", 0: "SURVIVED", 1: "killed"}.get(code, "BROKEN"), output
@@ -104,18 +104,18 @@ def run_all(tree: Path, mutants: list[Mutant], timeout: float) -> dict[str, str]
     """Run each mutant and print its verdict, in order. Return the verdicts by name."""
     trees: SimpleQueue[Path] = SimpleQueue()
     trees.put(tree)
-    for number in range(1, min(AT_ONCE, len(mutants))):
+    for number in range(1, min(PARALLEL_RUNS, len(mutants))):
         trees.put(Path(shutil.copytree(tree, tree.with_name(f"tree-{number}"), symlinks=True)))
 
     def run(mutant: Mutant) -> tuple[str, str, float]:
-        mine, started = trees.get(), time.monotonic()
+        tree_copy, started = trees.get(), time.monotonic()
         try:
-            return *verdict(mine, mutant, timeout), time.monotonic() - started
+            return *verdict(tree_copy, mutant, timeout), time.monotonic() - started
         finally:
-            trees.put(mine)
+            trees.put(tree_copy)
 
     verdicts = {}
-    with ThreadPoolExecutor(AT_ONCE) as threads:
+    with ThreadPoolExecutor(PARALLEL_RUNS) as threads:
         for mutant, (result, output, seconds) in zip(mutants, threads.map(run, mutants), strict=True):
             print(f"{mutant.name:<44} {result:<14} {seconds:5.1f} s", flush=True)
             verdicts[mutant.name] = result

@@ -11,29 +11,29 @@ import sys
 import xml.etree.ElementTree as ET
 from pathlib import Path
 
-SHOWN = 20
+MAX_ROWS = 20
 
 
 def times(folder: Path) -> list[tuple[float, str, str]]:
     """Seconds, the report's name and the test, slowest first."""
-    found = [
+    durations = [
         (float(case.get("time", 0)), report.stem, f"{case.get('classname')}::{case.get('name')}")
         for report in folder.glob("*.xml")
         for case in ET.parse(report).iter("testcase")
         if case.find("skipped") is None
     ]
-    return sorted(found, reverse=True)
+    return sorted(durations, reverse=True)
 
 
 def main() -> int:
     """Exit status: 1 when there is no test to tell of."""
     folder = Path(sys.argv[1])
-    found = times(folder)
-    if not found:
+    durations = times(folder)
+    if not durations:
         print(f"slowest: no report of any test in {folder}", file=sys.stderr)
         return 1
-    print(f"the slowest {min(SHOWN, len(found))} of {len(found)} tests:")
-    for seconds, report, test in found[:SHOWN]:
+    print(f"the slowest {min(MAX_ROWS, len(durations))} of {len(durations)} tests:")
+    for seconds, report, test in durations[:MAX_ROWS]:
         print(f"{seconds:7.1f} s  {report}  {test[:150]}")
     return 0
 

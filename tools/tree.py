@@ -19,11 +19,11 @@ def project_files(root: Path) -> list[Path]:
     if (root / ".git").exists():
         command = ["git", "-C", str(root), "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
         try:
-            done = subprocess.run(command, capture_output=True, check=True)
+            process = subprocess.run(command, capture_output=True, check=True)
         except (OSError, subprocess.CalledProcessError):
             pass
         else:
-            names = [os.fsdecode(name) for name in done.stdout.split(b"\0") if name]
+            names = [os.fsdecode(name) for name in process.stdout.split(b"\0") if name]
             return sorted({root / name for name in names if (root / name).is_file()})
     return sorted(_walk(root))
 
@@ -56,9 +56,9 @@ def root_argument(description: str | None) -> Path:
     return root.resolve()
 
 
-def report(name: str, problems: list[str], fine: str) -> int:
+def report(name: str, problems: list[str], summary: str) -> int:
     """Print the problems, or one line that says what was looked at. The exit status of a check."""
     for problem in problems:
         print(f"{name}: {problem}")
-    print(f"{name}: {len(problems)} problem{'s' * (len(problems) != 1)}" if problems else f"{name}: ok, {fine}")
+    print(f"{name}: {len(problems)} problem{'s' * (len(problems) != 1)}" if problems else f"{name}: ok, {summary}")
     return int(bool(problems))

@@ -162,9 +162,9 @@ class _Run:
         with self._children(1, "enqueue", job) as (child,), Meter(self._url, [child.process.pid]) as meter:
             meter.start()
             child.go()
-            done = self._wait("done")
+            report = self._wait("done")
             cost = meter.stop()
-        return {"value": self._count / done["took_s"], **cost.per_item(self._count)}
+        return {"value": self._count / report["took_s"], **cost.per_item(self._count)}
 
     def work(self, job: str, processes: int) -> Figures:
         """Drain what was enqueued."""
@@ -172,7 +172,7 @@ class _Run:
             meter = stack.enter_context(Meter(self._url, [child.process.pid for child in children]))
             conn = stack.enter_context(psycopg.connect(self._url, autocommit=True))
             meter.start()
-            begun = time.monotonic_ns()
+            started_ns = time.monotonic_ns()
             for child in children:
                 child.go()
             handled = self._until_handled(children)
@@ -183,7 +183,7 @@ class _Run:
         took_s = (ended - first) / 1e9
         return {
             "value": self._count / took_s,
-            "from_start": self._count / ((ended - begun) / 1e9),
+            "from_start": self._count / ((ended - started_ns) / 1e9),
             **cost.per_item(self._count),
         }
 
@@ -192,15 +192,15 @@ class _Run:
         with self._children(1, "pickup", "stamp") as (child,), Meter(self._url, [child.process.pid]) as meter:
             meter.start()
             child.go()
-            done = self._wait("done")
+            report = self._wait("done")
             cost = meter.stop()
-        samples: list[float] = done["samples"]
+        samples: list[float] = report["samples"]
         if len(samples) != self._count:
             raise PeerFailed(f"{self._peer.title} gave {len(samples)} samples of {self._count}")
         return {
             "value": percentile(samples, 0.5),
             "p99": percentile(samples, 0.99),
-            "busy": cost.worker_cpu_s / done["took_s"],
+            "busy": cost.worker_cpu_s / report["took_s"],
             **cost.per_item(self._count),
         }
 
@@ -247,19 +247,19 @@ class _Run:
 
     def _until_closed(self, conn: psycopg.Connection) -> int:
         deadline = time.monotonic() + RUN_S
-        while self._ask(conn, self._peer.left):
+        while self._query_count(conn, self._peer.left):
             if time.monotonic() > deadline:
                 raise PeerFailed(f"{self._peer.title} did not close its jobs within {RUN_S:.0f} s")
             time.sleep(POLL_S)
         return time.monotonic_ns()
 
     def _assert_ended(self, conn: psycopg.Connection, handled: int) -> None:
-        ended = self._ask(conn, self._peer.ended) if self._peer.ended is not None else handled
+        ended = self._query_count(conn, self._peer.ended) if self._peer.ended is not None else handled
         if handled != self._count or ended != self._count:
             raise PeerFailed(f"{self._peer.title}: {handled} handled, {ended} ended well, of {self._count}")
 
     @staticmethod
-    def _ask(conn: psycopg.Connection, query: str) -> int:
+    def _query_count(conn: psycopg.Connection, query: str) -> int:
         row = conn.execute(query.encode()).fetchone()
         assert row is not None
         return int(row[0])
@@ -312,19 +312,19 @@ def run(
     """
     if mode not in MODES:
         raise ValueError(f"no mode {mode!r}: {', '.join(MODES)}")
-    one = PEERS[peer]
-    slots = slots or one.slots.get(mode, 0)
-    node = prepare(folder) if one.on_node else None
+    peer_spec = PEERS[peer]
+    slots = slots or peer_spec.slots.get(mode, 0)
+    node = prepare(folder) if peer_spec.on_node else None
     with _database(url, f"bench_{peer}") as database:
-        this = _Run(one, database, count, slots, sink_port, node)
+        peer_run = _Run(peer_spec, database, count, slots, sink_port, node)
         if mode == "pickup":
-            return {**this.pickup(), "slots": slots}
+            return {**peer_run.pickup(), "slots": slots}
         if mode == "enqueue":
-            return {**this.enqueue("noop"), "slots": 0}
+            return {**peer_run.enqueue("noop"), "slots": 0}
         job = "hook" if mode == "webhook" else "noop"
-        enqueued = this.enqueue(job)
+        enqueued = peer_run.enqueue(job)
         before = _received(sink_port) if job == "hook" else 0
-        figures = this.work(job, 2 if mode == "drain_2" else 1)
+        figures = peer_run.work(job, 2 if mode == "drain_2" else 1)
         if job == "hook" and (received := _received(sink_port) - before) != count:
-            raise PeerFailed(f"{one.title}: the sink received {received} of {count}")
+            raise PeerFailed(f"{peer_spec.title}: the sink received {received} of {count}")
         return {**figures, "enqueue": enqueued["value"], "slots": slots}

@@ -58,8 +58,8 @@ def _measure(name: str, mode: str, url: str, port: int, arguments: argparse.Name
     ]
     values = [run["value"] for run in runs]
     best = runs[values.index(min(values) if mode == "pickup" else max(values))]
-    shown = {key: round(value, 3) if isinstance(value, float) else value for key, value in best.items()}
-    print(json.dumps({"peer": name, "mode": mode, "count": count, **shown, "runs": [round(v, 2) for v in values]}))
+    rounded = {key: round(value, 3) if isinstance(value, float) else value for key, value in best.items()}
+    print(json.dumps({"peer": name, "mode": mode, "count": count, **rounded, "runs": [round(v, 2) for v in values]}))
     sys.stdout.flush()
 
 

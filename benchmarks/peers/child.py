@@ -31,7 +31,7 @@ CONNECTIONS = 100
 PATH = "/hooks/orders"
 PROGRESS_S = 0.01
 SAMPLE_TIMEOUT_S = 10.0
-WARM = 5
+WARMUP_SAMPLES = 5
 BODY_BYTES = 1024
 
 now_ns = time.monotonic_ns
@@ -43,12 +43,12 @@ def body(number: int) -> bytes:
     return head[:-2] + b"x" * (BODY_BYTES - len(head)) + head[-2:]
 
 
-def tell(event: str, **fields: object) -> None:
+def send_event(event: str, **fields: object) -> None:
     """One line to the harness."""
     print(json.dumps({"event": event, **fields}), flush=True)
 
 
-async def heard() -> str:
+async def read_command() -> str:
     """The next line from the harness, empty when it has closed the input."""
     line: str = await asyncio.to_thread(sys.stdin.readline)
     return line.strip()
@@ -106,10 +106,10 @@ class Work:
         if not self.first:
             self.first = now_ns()
         headers = self._signer.headers(message, content)
-        async with self._session.post(self._url, data=content, headers=headers) as answer:
-            await answer.read()
-            if answer.status != 200:
-                raise RuntimeError(f"the sink answered {answer.status}")
+        async with self._session.post(self._url, data=content, headers=headers) as response:
+            await response.read()
+            if response.status != 200:
+                raise RuntimeError(f"the sink answered {response.status}")
         self._finished()
 
     def _finished(self) -> None:
@@ -118,7 +118,7 @@ class Work:
             self._report()
 
     def _report(self) -> None:
-        tell("progress", handled=self.handled, first=self.first)
+        send_event("progress", handled=self.handled, first=self.first)
 
     async def report(self) -> None:
         """Tell how far it is, every few milliseconds: with several workers none of them knows when all is done."""
@@ -144,13 +144,13 @@ class Pickup:
 
     async def measure(self, count: int, enqueue: Callable[[int], Awaitable[object]]) -> list[float]:
         """``count`` samples in milliseconds; a few more before them are not counted."""
-        spread = random.Random(1)
-        for _ in range(count + WARM):
+        rng = random.Random(1)
+        for _ in range(count + WARMUP_SAMPLES):
             self._started.clear()
             await enqueue(now_ns())
             await asyncio.wait_for(self._started.wait(), SAMPLE_TIMEOUT_S)
-            await asyncio.sleep(spread.uniform(0.020, 0.030))
-        return self._samples[WARM:]
+            await asyncio.sleep(rng.uniform(0.020, 0.030))
+        return self._samples[WARMUP_SAMPLES:]
 
 
 class Peer(Protocol):
@@ -174,16 +174,16 @@ class Peer(Protocol):
 
 async def _enqueue(peer: Peer, arguments: argparse.Namespace) -> None:
     await peer.install()
-    tell("ready")
-    await heard()
-    begun = now_ns()
+    send_event("ready")
+    await read_command()
+    started_ns = now_ns()
     for first in range(0, arguments.count, BATCH):
         await peer.enqueue(arguments.job, range(first, min(first + BATCH, arguments.count)))
-    tell("done", took_s=(now_ns() - begun) / 1e9)
-    await heard()
+    send_event("done", took_s=(now_ns() - started_ns) / 1e9)
+    await read_command()
 
 
-def _ended(task: asyncio.Task[None]) -> None:
+def _exit_on_failure(task: asyncio.Task[None]) -> None:
     """A worker that stops by itself must not leave the harness waiting."""
     if not task.cancelled() and (error := task.exception()) is not None:
         print(f"the worker failed: {error!r}", file=sys.stderr, flush=True)
@@ -195,11 +195,11 @@ async def _work(peer: Peer, arguments: argparse.Namespace) -> None:
     if arguments.job == "hook":
         await work.open()
     await peer.connect(work, Pickup())
-    tell("ready")
-    await heard()
+    send_event("ready")
+    await read_command()
     tasks = [asyncio.create_task(peer.run(arguments.job)), asyncio.create_task(work.report())]
-    tasks[0].add_done_callback(_ended)
-    await heard()
+    tasks[0].add_done_callback(_exit_on_failure)
+    await read_command()
 
 
 async def _pickup(peer: Peer, arguments: argparse.Namespace) -> None:
@@ -207,14 +207,14 @@ async def _pickup(peer: Peer, arguments: argparse.Namespace) -> None:
     pickup = Pickup()
     await peer.connect(Work(0, 0), pickup)
     worker = asyncio.create_task(peer.run("stamp"))
-    worker.add_done_callback(_ended)
+    worker.add_done_callback(_exit_on_failure)
     await asyncio.sleep(1)
-    tell("ready")
-    await heard()
-    begun = now_ns()
+    send_event("ready")
+    await read_command()
+    started_ns = now_ns()
     samples = await pickup.measure(arguments.count, peer.enqueue_stamp)
-    tell("done", took_s=(now_ns() - begun) / 1e9, samples=samples)
-    await heard()
+    send_event("done", took_s=(now_ns() - started_ns) / 1e9, samples=samples)
+    await read_command()
 
 
 def main(make: Callable[[argparse.Namespace], Peer]) -> None:

@@ -50,8 +50,8 @@ class PgQueuerPeer:
 
     async def run(self, job: str) -> None:
         # Without a bound it claims the whole backlog before the first answer is in.
-        most = 2 * self._slots if job == "hook" else None
-        await self._queuer.qm.run(batch_size=self._slots, max_concurrent_tasks=most)
+        max_tasks = 2 * self._slots if job == "hook" else None
+        await self._queuer.qm.run(batch_size=self._slots, max_concurrent_tasks=max_tasks)
 
 
 if __name__ == "__main__":

@@ -60,8 +60,8 @@ def _manifest(path: Path) -> str:
 
 
 def _version(program: Path) -> tuple[int, ...]:
-    done = subprocess.run([program, "--version"], capture_output=True, text=True, check=False)
-    return tuple(map(int, re.findall(r"\d+", done.stdout)[:3]))
+    process = subprocess.run([program, "--version"], capture_output=True, text=True, check=False)
+    return tuple(map(int, re.findall(r"\d+", process.stdout)[:3]))
 
 
 def _node() -> tuple[Path, tuple[str, ...]]:
@@ -76,27 +76,29 @@ def _node() -> tuple[Path, tuple[str, ...]]:
     program_name, npm = shutil.which("node"), shutil.which("npm")
     if program_name and npm and _version(Path(program_name)) >= NODE_AT_LEAST:
         return Path(program_name), (npm,)
-    wanted = ".".join(map(str, NODE_AT_LEAST))
-    raise PeersMissing(f"Node.js {wanted} or later with npm: pip install {NODE_PACKAGE}")
+    min_version = ".".join(map(str, NODE_AT_LEAST))
+    raise PeersMissing(f"Node.js {min_version} or later with npm: pip install {NODE_PACKAGE}")
 
 
 def _install(node: Node) -> None:
     files = [HERE / "package.json", HERE / "package-lock.json"]
-    wanted = hashlib.sha256(b"".join(path.read_bytes() for path in files)).hexdigest()
+    lock_hash = hashlib.sha256(b"".join(path.read_bytes() for path in files)).hexdigest()
     stamp = node.folder / STAMP
-    if stamp.exists() and stamp.read_text() == wanted:
+    if stamp.exists() and stamp.read_text() == lock_hash:
         return
     node.folder.mkdir(parents=True, exist_ok=True)
     for path in files:
         shutil.copyfile(path, node.folder / path.name)
     command = [*node.npm, "ci", "--no-audit", "--no-fund", "--ignore-scripts", "--loglevel=error"]
     try:
-        done = subprocess.run(command, cwd=node.folder, capture_output=True, text=True, check=False, timeout=INSTALL_S)
+        process = subprocess.run(
+            command, cwd=node.folder, capture_output=True, text=True, check=False, timeout=INSTALL_S
+        )
     except subprocess.TimeoutExpired:
         raise PeersMissing(f"the Node.js peers: npm ci did not end within {INSTALL_S} s") from None
-    if done.returncode:
-        raise PeersMissing(f"the Node.js peers: npm ci failed: {done.stderr.strip()[-1000:]}")
-    stamp.write_text(wanted)
+    if process.returncode:
+        raise PeersMissing(f"the Node.js peers: npm ci failed: {process.stderr.strip()[-1000:]}")
+    stamp.write_text(lock_hash)
 
 
 def prepare(folder: Path = FOLDER) -> Node:

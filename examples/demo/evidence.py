@@ -22,14 +22,14 @@ ENVIRONMENT = "demo"
 
 def everything(app: Redrive, filters: DeliveryFilter | None = None) -> list[DeliveryView]:
     """Fetch all pages of matching deliveries."""
-    found: list[DeliveryView] = []
+    deliveries: list[DeliveryView] = []
     after = None
     while True:
         page = app.operations.search(filters, after=after, limit=500)
-        found += page.items
+        deliveries += page.items
         after = page.next
         if after is None:
-            return found
+            return deliveries
 
 
 @dataclass(frozen=True)
@@ -46,10 +46,12 @@ class Kill:
     """Number of in-flight requests that the receiver processed."""
 
     @classmethod
-    def read(cls, app: Redrive, pid: int, requests: int, seen: Sequence[RecordedRequest]) -> Kill:
+    def read(cls, app: Redrive, pid: int, requests: int, received_requests: Sequence[RecordedRequest]) -> Kill:
         leased = everything(app, DeliveryFilter(dispositions=[Disposition.LEASED]))
         open_attempts = {(view.id, f"{view.generation}.{view.attempt}") for view in leased}
-        reached = [request for request in seen if (request["delivery"], request["attempt"]) in open_attempts]
+        reached = [
+            request for request in received_requests if (request["delivery"], request["attempt"]) in open_attempts
+        ]
         ids = tuple(view.id for view in leased)
         return cls(pid, requests, ids, len(reached), sum(request["effect"] for request in reached))
 
@@ -74,12 +76,12 @@ class Evidence:
     requests: dict[str, list[RecordedRequest]]
 
     @classmethod
-    def read(cls, app: Redrive, names: dict[str, str], seen: Sequence[RecordedRequest]) -> Evidence:
+    def read(cls, app: Redrive, names: dict[str, str], received_requests: Sequence[RecordedRequest]) -> Evidence:
         rows = {name: Row() for name in names.values()}
         attempts = {}
         destination = {}
         requests: dict[str, list[RecordedRequest]] = defaultdict(list)
-        for request in seen:
+        for request in received_requests:
             requests[request["delivery"]].append(request)
             rows[request["path"][1:]].requests += 1
         for view in everything(app):
@@ -93,7 +95,7 @@ class Evidence:
     def lost_worker(self) -> str | None:
         """Pick a delivery whose worker was killed, preferring one that was sent, recovered and retried most."""
 
-        def story(delivery: str) -> tuple[bool, bool, int]:
+        def rank(delivery: str) -> tuple[bool, bool, int]:
             lost = [attempt for attempt in self.attempts[delivery] if attempt.category == "worker_lost"]
             numbers = {f"{attempt.generation}.{attempt.number}" for attempt in lost}
             sent = any(request["attempt"] in numbers for request in self.requests[delivery])
@@ -105,7 +107,7 @@ class Evidence:
             for delivery, attempts in self.attempts.items()
             if any(attempt.category == "worker_lost" for attempt in attempts)
         ]
-        return max(lost, key=story, default=None)
+        return max(lost, key=rank, default=None)
 
 
 @dataclass(frozen=True)
@@ -151,16 +153,19 @@ class CrossCheck:
         """Run the cross-check using only the files in ``folder``."""
         requests = read_log(folder / RECEIVER)
         report = check(folder / PRODUCER, folder / LEDGER, requests)
-        found = report.summary()
-        lines = [Line(name, sum(found[rule] for rule in rules), meaning) for name, (rules, meaning) in PROMISES.items()]
-        bad = [request for request in requests if request["signature"] != "ok"]
-        lines.append(Line("bad signatures", len(bad), "a request whose signature does not verify"))
+        violation_counts = report.summary()
+        lines = [
+            Line(name, sum(violation_counts[rule] for rule in rules), meaning)
+            for name, (rules, meaning) in PROMISES.items()
+        ]
+        badly_signed = [request for request in requests if request["signature"] != "ok"]
+        lines.append(Line("bad signatures", len(badly_signed), "a request whose signature does not verify"))
         with Redrive(f"sqlite:///{folder / LEDGER}", environment=ENVIRONMENT) as app:
             verified = app.operations.verify()
         lines.append(Line("redrive verify", verified.total, "a delivery state that does not match its history"))
         problems = [
             *map(str, report.problems),
-            *(f"signature: {request['delivery']}: {request['signature']}" for request in bad),
+            *(f"signature: {request['delivery']}: {request['signature']}" for request in badly_signed),
             *(f"verify: {problem.delivery}: {problem.rule}: {problem.message}" for problem in verified.problems),
         ]
         effects = Counter(request["delivery"] for request in requests if request["effect"])

@@ -23,13 +23,13 @@ _step = 0
 REDRIVE = ".venv/bin/redrive"
 
 
-def step(title: str, *said: str) -> None:
+def step(title: str, *paragraphs: str) -> None:
     """Print a numbered heading and its paragraphs."""
     global _step
     _step += 1
     console.print()
     console.print(Text.assemble((f" {_step} ", "bold reverse"), (f" {title}", "bold")))
-    for paragraph in said:
+    for paragraph in paragraphs:
         say(paragraph)
 
 
@@ -38,14 +38,14 @@ def say(text: str) -> None:
 
 
 def table(*columns: str, right: tuple[str, ...] = ()) -> Table:
-    made = Table(box=box.SIMPLE_HEAD, show_edge=False, header_style="bold", padding=(0, 1, 0, 0))
+    new_table = Table(box=box.SIMPLE_HEAD, show_edge=False, header_style="bold", padding=(0, 1, 0, 0))
     for column in columns:
-        made.add_column(column, justify="right" if column in right else "left", no_wrap=column != "")
-    return made
+        new_table.add_column(column, justify="right" if column in right else "left", no_wrap=column != "")
+    return new_table
 
 
-def put(made: Table) -> None:
-    console.print(Padding(made, (1, 0, 1, 4)))
+def put(grid: Table) -> None:
+    console.print(Padding(grid, (1, 0, 1, 4)))
 
 
 def zero(count: int, style: str) -> Text:
@@ -71,18 +71,18 @@ def setting(port: int) -> None:
             "to disk before responding and never reads the ledger, so the two records are independent."
         ),
     )
-    made = table("destination", "")
-    made.add_row("orders", "returns 200")
-    made.add_row("flaky", "returns 503, or 429 with Retry-After, or processes the request and hangs")
-    made.add_row("broken", "returns 400; every third payload also violates its JSON Schema")
-    put(made)
+    grid = table("destination", "")
+    grid.add_row("orders", "returns 200")
+    grid.add_row("flaky", "returns 503, or 429 with Retry-After, or processes the request and hangs")
+    grid.add_row("broken", "returns 400; every third payload also violates its JSON Schema")
+    put(grid)
 
 
-def published(events: int, deliveries: int, took: float, repeated: int, refused: int) -> None:
+def published(events: int, deliveries: int, elapsed_s: float, repeated: int, refused: int) -> None:
     step(
         "Publish",
         (
-            f"{events} events became {deliveries} deliveries in one durable transaction ({took * 1000:.0f} ms). "
+            f"{events} events became {deliveries} deliveries in one durable transaction ({elapsed_s * 1000:.0f} ms). "
             f"Publishing is idempotent: {repeated} duplicates created no new delivery. "
             f"Reusing an event ID with a different payload is rejected: {refused} conflict."
         ),
@@ -101,11 +101,11 @@ def crashed(kill: Kill) -> None:
     )
 
 
-def recovered(pid: int, took: float) -> None:
+def recovered(pid: int, elapsed_s: float) -> None:
     step(
         "Recover",
         (
-            f"Worker {pid} took over and finished in {took:.1f} s. It ran retries as they became due and picked up "
+            f"Worker {pid} took over and finished in {elapsed_s:.1f} s. It ran retries as they became due and picked up "
             "the killed worker's deliveries when their leases expired. No attempt count was reset."
         ),
     )
@@ -114,10 +114,10 @@ def recovered(pid: int, took: float) -> None:
 def outcomes(evidence: Evidence) -> None:
     step("Results by destination")
     figures = ("deliveries", "delivered", "dead", "attempts", "retryable", "unknown", "permanent", "requests")
-    made = table("destination", *figures, right=figures)
+    grid = table("destination", *figures, right=figures)
     for name, row in evidence.rows.items():
-        made.add_row(name, *_figures(row))
-    put(made)
+        grid.add_row(name, *_figures(row))
+    put(grid)
     say(
         "[dim]The ledger counts attempts and the receiver counts requests. An attempt has no request if its "
         "payload violates the schema, or if its worker was killed before sending."
@@ -149,16 +149,16 @@ def timeline(app: Redrive, evidence: Evidence) -> str:
     first = entries[0].at
     lines = [(entry.at, "ledger", entry.text) for entry in entries]
     for request in evidence.requests[delivery]:
-        answer = request["answer"]
-        what = f"returned {answer}" if isinstance(answer, int) else f"no response ({answer})"
+        response = request["answer"]
+        result_text = f"returned {response}" if isinstance(response, int) else f"no response ({response})"
         acted = ", processed" if request["effect"] else ""
-        text = f"request {request['attempt']}, signature {request['signature']}: {what}{acted}"
+        text = f"request {request['attempt']}, signature {request['signature']}: {result_text}{acted}"
         lines.append((request["at_us"], "receiver", text))
-    made = table("seconds", "source", "", right=("seconds",))
-    for at, whose, text in sorted(lines, key=lambda line: line[0]):
-        style = "cyan" if whose == "receiver" else ""
-        made.add_row(f"{(at - first) / 1e6:+.3f}", whose, relative(text, first), style=style)
-    put(made)
+    grid = table("seconds", "source", "", right=("seconds",))
+    for at, source, text in sorted(lines, key=lambda line: line[0]):
+        style = "cyan" if source == "receiver" else ""
+        grid.add_row(f"{(at - first) / 1e6:+.3f}", source, relative(text, first), style=style)
+    put(grid)
     return delivery
 
 
@@ -173,19 +173,19 @@ def relative(text: str, first: int) -> str:
 
 def dead_letters(app: Redrive, names: dict[str, str]) -> None:
     step("Dead letters by cause")
-    made = table("destination", "cause", "last category", "count", "", right=("count",))
+    grid = table("destination", "cause", "last category", "count", "", right=("count",))
     meaning = {
         "attempts_exhausted": "failed on every attempt",
         "payload_invalid": "violates its schema; never sent",
         "http_4xx": "rejected; retrying cannot help",
     }
     for count in app.operations.dead_letter_counts():
-        why = meaning.get(count.category) or meaning.get(count.cause, "")
-        made.add_row(names[count.destination], count.cause, count.category, f"{count.count}", f"[dim]{why}")
-    put(made)
+        explanation = meaning.get(count.category) or meaning.get(count.cause, "")
+        grid.add_row(names[count.destination], count.cause, count.category, f"{count.count}", f"[dim]{explanation}")
+    put(grid)
 
 
-def cross_check(check: CrossCheck, took: float | None) -> None:
+def cross_check(check: CrossCheck, elapsed_s: float | None) -> None:
     step(
         "Cross-check the records",
         (
@@ -193,11 +193,11 @@ def cross_check(check: CrossCheck, took: float | None) -> None:
             f"receiver's log ({check.requests} requests)."
         ),
     )
-    made = table("violation", "found", "meaning", right=("found",))
+    grid = table("violation", "found", "meaning", right=("found",))
     for line in check.lines:
         style = "bold red" if line.found else "bold green"
-        made.add_row(line.name, Text(str(line.found), style=style), Text(line.meaning, style="dim"))
-    put(made)
+        grid.add_row(line.name, Text(str(line.found), style=style), Text(line.meaning, style="dim"))
+    put(grid)
     for problem in check.problems[:10]:
         say(f"[red]{escape(problem)}[/]")
     say(
@@ -206,7 +206,7 @@ def cross_check(check: CrossCheck, took: float | None) -> None:
     )
     console.print()
     verdict = "[bold green]Every promise held.[/]" if check.ok else "[bold red]A promise was broken.[/]"
-    say(verdict + ("" if took is None else f" [dim]{took:.1f} s[/]"))
+    say(verdict + ("" if elapsed_s is None else f" [dim]{elapsed_s:.1f} s[/]"))
 
 
 def look_further(folder: Path, example: str) -> None:

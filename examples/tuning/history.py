@@ -47,12 +47,12 @@ def work_until(app: Redrive, end: datetime) -> None:
 
 def publish_week(app: Redrive) -> None:
     """Publish and send twelve events an hour."""
-    chance = random.Random(1)
+    rng = random.Random(1)
     for hour in range(7 * 24):
         for number in range(12):
-            brief = chance.lognormvariate(1, 1.6)
-            faults = [(204, 0), (500, brief), (504, brief / 2), (422, 1e9), (500, 1e9)]
-            status, seconds = chance.choices(faults, weights=[89, 7, 3, 0.8, 0.2])[0]
+            outage_s = rng.lognormvariate(1, 1.6)
+            faults = [(204, 0), (500, outage_s), (504, outage_s / 2), (422, 1e9), (500, 1e9)]
+            status, seconds = rng.choices(faults, weights=[89, 7, 3, 0.8, 0.2])[0]
             event = {"status": status, "until": clock.now.timestamp() + seconds}
             app.publish("order.paid", event, event_id=f"{hour}-{number}")
         work_until(app, START + timedelta(hours=hour + 1))

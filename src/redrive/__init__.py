@@ -64,7 +64,7 @@ if TYPE_CHECKING:
 __version__ = "0.6.0.dev1"
 """The installed version of redrive."""
 
-_HOMES = {
+_EXPORTS_BY_MODULE = {
     "redrive.app": "Redrive",
     "redrive.domain.breaker": "BreakerRules",
     "redrive.domain.identity": "UNIQUE",
@@ -89,7 +89,7 @@ _HOMES = {
     "redrive.worker.context": "Context LeaseLost current_context",
     "redrive.worker.settings": "WorkerSettings",
 }
-_HOME = {name: home for home, names in _HOMES.items() for name in names.split()}
+_MODULE_BY_EXPORT = {name: module for module, names in _EXPORTS_BY_MODULE.items() for name in names.split()}
 
 __all__ = [
     "UNIQUE",
@@ -158,10 +158,10 @@ def __getattr__(name: str) -> object:
 
     if f"redrive.{name}" in _compat.MOVED:
         return import_module(f"redrive.{name}")
-    home = _HOME.get(name)
-    if home is None:
+    module = _MODULE_BY_EXPORT.get(name)
+    if module is None:
         raise AttributeError(f"module 'redrive' has no attribute {name!r}")
-    value = getattr(import_module(home), name)
+    value = getattr(import_module(module), name)
     globals()[name] = value
     return value
 

@@ -186,7 +186,7 @@ def forward(old: str) -> Callable[[str], Any]:
 
     def lookup(name: str) -> Any:
         if name == "__all__":
-            return [each for each in vars(import_module(MOVED[old])) if not each.startswith("_")]
+            return [attribute for attribute in vars(import_module(MOVED[old])) if not attribute.startswith("_")]
         if name.startswith("__") or f"{old}.{name}" in MOVED.values():
             raise AttributeError(f"module {old!r} has no attribute {name!r}")
         return getattr(import_module(MOVED[old]), name)

@@ -120,9 +120,9 @@ class Redrive(TaskRegistry, QueueRegistry):
         self.retention = None if retention is None else RetentionRules.parse(retention)
         self.configured_limits: Mapping[Gate, Limit] | None = None if limits is None else configured(limits)
         self.recovery = RecoveryRules.parse(recovery or {})
-        self._guard = address_policy
+        self._address_policy = address_policy
         self.check_schemas = check_schemas
-        self._schemas: DestinationCache | None = None
+        self._schema_catalog: DestinationCache | None = None
         self._cleaning: CleanupPolicies | None = None
         if cleanup:
             self.cleanup_policies.add(cleanup)
@@ -131,48 +131,48 @@ class Redrive(TaskRegistry, QueueRegistry):
 
     def _begin_anew(self) -> None:
         super()._begin_anew()
-        self._schemas = None
+        self._schema_catalog = None
 
     def close(self) -> None:
         """Finish queued writes and close the ledger. The object can be used again afterwards."""
-        self._schemas = None
+        self._schema_catalog = None
         if self._cleaning is not None:
             self._cleaning.close()
         super().close()
 
-    def _job_order(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
-        order = super()._job_order(specs, allow_unknown, connection)
+    def _job_request(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
+        request = super()._job_request(specs, allow_unknown, connection)
         # A job's failures count against its destination, so a tenant's job must not name another tenant's webhook.
-        webhooks = {(job.destination, job.tenant) for job in order.items if job.destination.startswith("dst_")}
-        for destination, tenant in webhooks:
+        webhook_targets = {(job.destination, job.tenant) for job in request.items if job.destination.startswith("dst_")}
+        for destination, tenant in webhook_targets:
             if tenant != "default" and is_id(destination):
                 self.rejections.count_error(partial(self.destinations.get, destination, tenant=tenant))
-        return order
+        return request
 
-    def _event_order(self, events: Iterable[Event], connection: Any) -> PublishRequest:
-        order = super()._event_order(events, connection)
+    def _event_request(self, events: Iterable[Event], connection: Any) -> PublishRequest:
+        request = super()._event_request(events, connection)
         if self.check_schemas:
             from redrive.webhooks.catalog import DestinationCache
 
-            catalog = self._schemas = self._schemas or DestinationCache(self.ledger, self.address_policy)
-            self.rejections.count_error(lambda: catalog.schemas().refuse_invalid(order.events))
-        return order
+            catalog = self._schema_catalog = self._schema_catalog or DestinationCache(self.ledger, self.address_policy)
+            self.rejections.count_error(lambda: catalog.schemas().refuse_invalid(request.events))
+        return request
 
     # Management APIs.
 
     @property
     def address_policy(self) -> AddressPolicy:
         """The SSRF policy: the addresses and ports that webhooks may reach."""
-        if self._guard is None:
+        if self._address_policy is None:
             from redrive.webhooks.guard import AddressPolicy
 
-            self._guard = AddressPolicy()
-        return self._guard
+            self._address_policy = AddressPolicy()
+        return self._address_policy
 
     @address_policy.setter
     def address_policy(self, allowed: AddressPolicy) -> None:
         """Set the SSRF policy. Running workers keep the policy that they started with."""
-        self._guard = allowed
+        self._address_policy = allowed
 
     @property
     def destinations(self) -> Destinations:

@@ -27,9 +27,9 @@ class AttemptLogContext(NamedTuple):
     attempt: int
 
 
-_ATTEMPT: Final[ContextVar[AttemptLogContext | None]] = ContextVar("redrive_attempt", default=None)
-_DELIVERY: Final = re.compile(r"\bdlv_[0-9a-z]{26}\b")
-_FRAMES: Final = 10
+_CURRENT_ATTEMPT: Final[ContextVar[AttemptLogContext | None]] = ContextVar("redrive_attempt", default=None)
+_DELIVERY_ID_PATTERN: Final = re.compile(r"\bdlv_[0-9a-z]{26}\b")
+_MAX_FRAMES: Final = 10
 
 
 _context_enabled = False
@@ -40,7 +40,7 @@ def begin(lease: Lease) -> None:
     """Set the log context for the current task and for the threads and tasks that inherit its context."""
     if not _context_enabled:
         return
-    _ATTEMPT.set(
+    _CURRENT_ATTEMPT.set(
         AttemptLogContext(
             lease.delivery_id, lease.handler, lease.tenant, lease.destination, lease.generation, lease.attempt
         )
@@ -71,34 +71,34 @@ class JsonFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         """Return the record as one line of JSON."""
-        message = _message(record)
-        at = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds")
-        shown: dict[str, Any] = {
-            "time": at.replace("+00:00", "Z"),
+        message = _format_message(record)
+        timestamp = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds")
+        fields: dict[str, Any] = {
+            "time": timestamp.replace("+00:00", "Z"),
             "level": record.levelname,
             "logger": record.name,
             "message": message,
         }
-        attempt = _ATTEMPT.get()
+        attempt = _CURRENT_ATTEMPT.get()
         if attempt is not None:
-            shown |= attempt._asdict() | {"delivery_id": to_text("dlv", attempt.delivery_id)}
-        elif named := _DELIVERY.search(message):
-            shown["delivery_id"] = named[0]
+            fields |= attempt._asdict() | {"delivery_id": to_text("dlv", attempt.delivery_id)}
+        elif id_match := _DELIVERY_ID_PATTERN.search(message):
+            fields["delivery_id"] = id_match[0]
         if record.exc_info and (exc := record.exc_info[1]) is not None:
-            shown["error"] = type(exc).__qualname__
-            frames = traceback.extract_tb(exc.__traceback__)[-_FRAMES:]
-            shown["at"] = [f"{frame.filename}:{frame.lineno} {frame.name}" for frame in frames]
-        return json.dumps(shown)
+            fields["error"] = type(exc).__qualname__
+            frames = traceback.extract_tb(exc.__traceback__)[-_MAX_FRAMES:]
+            fields["at"] = [f"{frame.filename}:{frame.lineno} {frame.name}" for frame in frames]
+        return json.dumps(fields)
 
 
-def _message(record: logging.LogRecord) -> str:
+def _format_message(record: logging.LogRecord) -> str:
     """Format the message, replacing third-party exceptions with their class names since they may quote row data."""
-    given = record.args
-    if isinstance(given, tuple):
-        given = tuple(_redacted(one) for one in given)
-    return str(record.msg) % given if given else str(record.msg)
+    args = record.args
+    if isinstance(args, tuple):
+        args = tuple(_redacted(arg) for arg in args)
+    return str(record.msg) % args if args else str(record.msg)
 
 
 def _redacted(value: object) -> object:
-    foreign = isinstance(value, BaseException) and not isinstance(value, RedriveError)
-    return type(value).__qualname__ if foreign else value
+    is_third_party = isinstance(value, BaseException) and not isinstance(value, RedriveError)
+    return type(value).__qualname__ if is_third_party else value

@@ -71,13 +71,13 @@ class Tracing:
 
     def __init__(self, provider: TracerProvider | None) -> None:
         self._provider = provider
-        self._made: Tracer | None = None
+        self._cached_tracer: Tracer | None = None
 
     @property
     def _tracer(self) -> Tracer:
         """A dedicated tracer with a custom ID generator. Created lazily, since the provider may be set later."""
-        if self._made is not None:
-            return self._made
+        if self._cached_tracer is not None:
+            return self._cached_tracer
         from opentelemetry import trace
 
         from redrive import __version__
@@ -85,20 +85,20 @@ class Tracing:
         tracer: Any = trace.get_tracer("redrive", __version__, self._provider)
         if hasattr(tracer, "id_generator"):  # only SDK tracers have one
             tracer.id_generator = _IdGenerator(tracer.id_generator)
-            self._made = tracer
+            self._cached_tracer = tracer
         return tracer  # type: ignore[no-any-return]
 
     def accepted(self, made: Iterable[tuple[str, EnqueueResult]], begun_ns: int) -> None:
         """Emit a ``send`` span for each new delivery, named after its event type or handler."""
         from opentelemetry import trace
 
-        caller = trace.get_current_span()
-        links = [trace.Link(caller.get_span_context())] if caller.get_span_context().is_valid else []
-        for name, one in made:
-            if one.decided is AcceptResult.CREATED:
-                attributes = _messaging_attributes("send", one.delivery_id, name)
-                sent = self._begin(one.delivery_id, f"send {name}", attributes, links, begun_ns)
-                caller.add_link(sent.get_span_context())
+        caller_span = trace.get_current_span()
+        links = [trace.Link(caller_span.get_span_context())] if caller_span.get_span_context().is_valid else []
+        for name, result in made:
+            if result.decided is AcceptResult.CREATED:
+                attributes = _messaging_attributes("send", result.delivery_id, name)
+                send_span = self._emit_root_span(result.delivery_id, f"send {name}", attributes, links, begun_ns)
+                caller_span.add_link(send_span.get_span_context())
 
     def replayed(self, replays: Iterable[tuple[bytes, int] | tuple[bytes, int, str]]) -> None:
         """Emit a span for each replayed (delivery ID, generation, optional handler), linked to its original trace."""
@@ -107,15 +107,15 @@ class Tracing:
         for replay in replays:
             delivery_id, generation = replay[:2]
             handler = replay[2] if len(replay) == 3 else ""
-            first = trace.Link(trace.get_current_span(self._within(delivery_id)).get_span_context())
+            original_link = trace.Link(trace.get_current_span(self._root_context(delivery_id)).get_span_context())
             attributes = {**_messaging_attributes("send", delivery_id, handler), "redrive.generation": generation}
-            self._begin(replay_id(delivery_id, generation), "replay", attributes, [first])
+            self._emit_root_span(replay_id(delivery_id, generation), "replay", attributes, [original_link])
 
     async def process(self, lease: Lease, work: Awaitable[Outcome | None]) -> Outcome | None:
         """Await an attempt inside a ``process`` span, which becomes the parent of the handler's spans."""
         from opentelemetry import trace
 
-        begins = replay_id(lease.delivery_id, lease.generation) if lease.generation else lease.delivery_id
+        root_identity = replay_id(lease.delivery_id, lease.generation) if lease.generation else lease.delivery_id
         attributes = _messaging_attributes("process", lease.delivery_id, lease.handler)
         attributes |= {
             "redrive.tenant": lease.tenant,
@@ -125,7 +125,7 @@ class Tracing:
         }
         span = self._tracer.start_span(
             f"process {lease.handler}",
-            self._within(begins),
+            self._root_context(root_identity),
             trace.SpanKind.CONSUMER,
             attributes,
         )
@@ -141,8 +141,8 @@ class Tracing:
         attributes: dict[str, Any] = {"http.request.method": "POST", "server.address": address, "server.port": port}
         return RequestSpan(self._tracer.start_span("POST", kind=trace.SpanKind.CLIENT, attributes=attributes))
 
-    def _begin(
-        self, identity: bytes, name: str, attributes: dict[str, Any], links: list[Link], begun_ns: int | None = None
+    def _emit_root_span(
+        self, identity: bytes, name: str, attributes: dict[str, Any], links: list[Link], started_ns: int | None = None
     ) -> Span:
         """Emit a trace's root span, ending now."""
         from opentelemetry import context, trace
@@ -150,23 +150,23 @@ class Tracing:
         token = _identity.set(identity)
         try:
             span = self._tracer.start_span(
-                name, context.Context(), trace.SpanKind.PRODUCER, attributes, links, start_time=begun_ns
+                name, context.Context(), trace.SpanKind.PRODUCER, attributes, links, start_time=started_ns
             )
         finally:
             _identity.reset(token)
         span.end()
         return span
 
-    def _within(self, identity: bytes) -> Context:
+    def _root_context(self, identity: bytes) -> Context:
         """Reconstruct the context and sampling decision of a root span, which another process may have created."""
         from opentelemetry import context, trace
 
-        number, flags = _trace_of(identity), trace.TraceFlags(trace.TraceFlags.SAMPLED)
+        trace_id, flags = _trace_id_of(identity), trace.TraceFlags(trace.TraceFlags.SAMPLED)
         sampler = getattr(self._tracer, "sampler", None)
         if sampler is not None:
-            decided = sampler.should_sample(context.Context(), number, "send", trace.SpanKind.PRODUCER)
-            flags = trace.TraceFlags(int(decided.decision.is_sampled()))
-        parent = trace.SpanContext(number, _span_of(identity), True, flags)
+            sampling_result = sampler.should_sample(context.Context(), trace_id, "send", trace.SpanKind.PRODUCER)
+            flags = trace.TraceFlags(int(sampling_result.decision.is_sampled()))
+        parent = trace.SpanContext(trace_id, _span_id_of(identity), True, flags)
         return trace.set_span_in_context(trace.NonRecordingSpan(parent), context.Context())
 
 
@@ -192,26 +192,26 @@ class RequestSpan:
 class _IdGenerator:
     """Wraps the SDK's ID generator to derive the IDs of root spans from delivery and replay IDs."""
 
-    def __init__(self, others: Any) -> None:
-        self._others = others
+    def __init__(self, fallback: Any) -> None:
+        self._fallback = fallback
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._others, name)
+        return getattr(self._fallback, name)
 
     def generate_trace_id(self) -> int:
         identity = _identity.get()
-        return int(self._others.generate_trace_id()) if identity is None else _trace_of(identity)
+        return int(self._fallback.generate_trace_id()) if identity is None else _trace_id_of(identity)
 
     def generate_span_id(self) -> int:
         identity = _identity.get()
-        return int(self._others.generate_span_id()) if identity is None else _span_of(identity)
+        return int(self._fallback.generate_span_id()) if identity is None else _span_id_of(identity)
 
 
-def _trace_of(identity: bytes) -> int:
+def _trace_id_of(identity: bytes) -> int:
     return int.from_bytes(identity)
 
 
-def _span_of(identity: bytes) -> int:
+def _span_id_of(identity: bytes) -> int:
     return int.from_bytes(identity[:8]) or 1
 
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import httpx2
 from jsonschema import Draft202012Validator
-from tests.acceptance.console_rig import Night
+from tests.acceptance.console_rig import ConsoleRig
 
 from redrive.api import Api
 from redrive.api.openapi import openapi
@@ -20,106 +20,106 @@ from redrive.domain.actor import Role
 
 
 @cache
-def described() -> dict[str, Any]:
+def strict_openapi() -> dict[str, Any]:
     """The description, in which no object may have a field that it does not name."""
-    found: dict[str, Any] = copy.deepcopy(openapi())
-    _close(found["components"]["schemas"])
-    _close(found["paths"])
-    return found
+    spec: dict[str, Any] = copy.deepcopy(openapi())
+    _forbid_extra_fields(spec["components"]["schemas"])
+    _forbid_extra_fields(spec["paths"])
+    return spec
 
 
-def _close(part: Any) -> None:
-    if isinstance(part, dict):
-        if part.get("type") == "object" and "properties" in part:
-            part.setdefault("additionalProperties", False)
-        for inner in part.values():
-            _close(inner)
-    elif isinstance(part, list):
-        for inner in part:
-            _close(inner)
+def _forbid_extra_fields(node: Any) -> None:
+    if isinstance(node, dict):
+        if node.get("type") == "object" and "properties" in node:
+            node.setdefault("additionalProperties", False)
+        for child in node.values():
+            _forbid_extra_fields(child)
+    elif isinstance(node, list):
+        for child in node:
+            _forbid_extra_fields(child)
 
 
 @cache
 def _validator(method: str, path: str, status: str) -> Draft202012Validator:
     """Of the answers of a request, whose path has no values filled in."""
-    responses = described()["paths"][path][method]["responses"]
+    responses = strict_openapi()["paths"][path][method]["responses"]
     schema = responses[status if status in responses else f"{status[0]}XX"]["content"]["application/json"]["schema"]
-    return Draft202012Validator({**schema, "components": described()["components"]})
+    return Draft202012Validator({**schema, "components": strict_openapi()["components"]})
 
 
 @cache
 def _route(path: str) -> str | None:
-    for known in sorted(described()["paths"], key=lambda known: "{" in known):
-        if re.fullmatch(re.sub(r"{\w+}", "[^/]+", known), path):
-            return str(known)
+    for template in sorted(strict_openapi()["paths"], key=lambda template: "{" in template):
+        if re.fullmatch(re.sub(r"{\w+}", "[^/]+", template), path):
+            return str(template)
     return None
 
 
 @cache
 def _loop() -> asyncio.AbstractEventLoop:
     """One for all requests of the process: to begin one takes longer than to answer."""
-    made = asyncio.new_event_loop()
-    atexit.register(made.close)
-    return made
+    loop = asyncio.new_event_loop()
+    atexit.register(loop.close)
+    return loop
 
 
-class Person:
+class ApiUser:
     """Somebody with a token."""
 
     def __init__(self, api: Api, token: str | None) -> None:
         self._api = api
         self._headers = {} if token is None else {"authorization": f"Bearer {token}"}
 
-    def send(self, method: str, url: str, **how: Any) -> httpx2.Response:
+    def send(self, method: str, url: str, **options: Any) -> httpx2.Response:
         """One request, whatever it is."""
 
         async def exchange() -> httpx2.Response:
-            through = httpx2.ASGITransport(app=self._api)
-            async with httpx2.AsyncClient(transport=through, base_url="http://api", headers=self._headers) as client:
-                return await client.request(method, url, **how)
+            transport = httpx2.ASGITransport(app=self._api)
+            async with httpx2.AsyncClient(transport=transport, base_url="http://api", headers=self._headers) as client:
+                return await client.request(method, url, **options)
 
         return _loop().run_until_complete(exchange())
 
-    def ask(self, method: str, path: str, **how: Any) -> Any:
+    def ask(self, method: str, path: str, **options: Any) -> Any:
         """One request; its answer is as described, or the test fails."""
-        answer = self.send(method, BELOW + path, **how)
+        response = self.send(method, BELOW + path, **options)
         route = _route(path)
-        if route is not None and method.lower() in described()["paths"][route] and answer.status_code != 500:
-            _validator(method.lower(), route, str(answer.status_code)).validate(answer.json())
-        return answer
+        if route is not None and method.lower() in strict_openapi()["paths"][route] and response.status_code != 500:
+            _validator(method.lower(), route, str(response.status_code)).validate(response.json())
+        return response
 
     def get(self, path: str, status: int = 200, **query: Any) -> Any:
         """What a GET answers."""
-        answer = self.ask("GET", path, params=query)
-        assert answer.status_code == status, answer.text
-        return answer.json() if status == 200 else answer.json()["error"]
+        response = self.ask("GET", path, params=query)
+        assert response.status_code == status, response.text
+        return response.json() if status == 200 else response.json()["error"]
 
     def pages(self, path: str, limit: int, **query: Any) -> list[list[Any]]:
         """A whole list, so many items at a time."""
-        found, after = [], {}
+        pages, after = [], {}
         while True:
             page = self.get(path, limit=limit, **query, **after)
-            found.append(page["items"])
+            pages.append(page["items"])
             if page["next"] is None:
-                return found
+                return pages
             after = {"after": page["next"]}
 
     def post(self, path: str, status: int = 200, **body: Any) -> Any:
         """What a POST answers."""
-        answer = self.ask("POST", path, json=body)
-        assert answer.status_code == status, answer.text
-        return answer.json() if status == 200 else answer.json()["error"]
+        response = self.ask("POST", path, json=body)
+        assert response.status_code == status, response.text
+        return response.json() if status == 200 else response.json()["error"]
 
 
-class Desk:
+class ApiRig:
     """The API of a night's ledger."""
 
-    def __init__(self, night: Night, **how: Any) -> None:
+    def __init__(self, night: ConsoleRig, **options: Any) -> None:
         self.night = night
-        self.api = Api(night.app, **how)
+        self.api = Api(night.app, **options)
 
     def person(
         self, name: str = "ada", role: Role = Role.ADMIN, tenants: list[str] | None = None, **limits: list[str]
-    ) -> Person:
+    ) -> ApiUser:
         """Somebody new."""
-        return Person(self.api, self.night.token(name, role, tenants, **limits))
+        return ApiUser(self.api, self.night.token(name, role, tenants, **limits))

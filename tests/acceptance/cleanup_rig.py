@@ -27,7 +27,7 @@ holds = { table = "legal_hold", object = "note_id", tenant = "tenant_id", releas
 """
 
 
-def work() -> None:
+def run_worker() -> None:
     """Do all that is due."""
     ok("worker", "--burst")
 
@@ -50,26 +50,26 @@ class Shop:
             def begin(db: sa.Connection) -> None:
                 db.exec_driver_sql("BEGIN" if db.get_execution_options().get("reads") else "BEGIN IMMEDIATE")
 
-        moment = sa.DateTime(timezone=True)
-        made = sa.MetaData()
+        timestamp_type = sa.DateTime(timezone=True)
+        metadata = sa.MetaData()
         self.note = sa.Table(
             "note",
-            made,
+            metadata,
             sa.Column("id", sa.Integer, primary_key=True),
             sa.Column("tenant_id", sa.Text, nullable=False),
-            sa.Column("created_at", moment, nullable=False),
+            sa.Column("created_at", timestamp_type, nullable=False),
             sa.Index("note_age", "tenant_id", "created_at", "id"),
         )
         self.hold = sa.Table(
             "legal_hold",
-            made,
+            metadata,
             sa.Column("id", sa.Integer, primary_key=True),
             sa.Column("tenant_id", sa.Text),
             sa.Column("note_id", sa.Integer),
-            sa.Column("released_at", moment),
+            sa.Column("released_at", timestamp_type),
             sa.Index("legal_hold_note", "note_id"),
         )
-        made.create_all(self.engine)
+        metadata.create_all(self.engine)
         self.settings()
 
     def settings(self, policy: str = POLICY, more: str = "") -> None:
@@ -81,9 +81,10 @@ class Shop:
         """Notes that are so many days old when the sweep is due, a second apart; their IDs."""
         with self.engine.begin() as db:
             first = (db.scalar(sa.select(sa.func.max(self.note.c.id))) or 0) + 1
-            begun = DUE - timedelta(days=days)
+            newest_at = DUE - timedelta(days=days)
             rows = [
-                {"id": first + n, "tenant_id": tenant, "created_at": begun - timedelta(seconds=n)} for n in range(count)
+                {"id": first + n, "tenant_id": tenant, "created_at": newest_at - timedelta(seconds=n)}
+                for n in range(count)
             ]
             db.execute(sa.insert(self.note), rows)
         return [row["id"] for row in rows]
@@ -99,18 +100,18 @@ class Shop:
     def place(self, tenant: str | None, note: int | None) -> int:
         """A case that holds a note, a tenant's notes, or everybody's; its ID."""
         with self.engine.begin() as db:
-            case = sa.insert(self.hold).values(tenant_id=tenant, note_id=note).returning(self.hold.c.id)
-            return int(db.execute(case).scalar_one())
+            insert_hold = sa.insert(self.hold).values(tenant_id=tenant, note_id=note).returning(self.hold.c.id)
+            return int(db.execute(insert_hold).scalar_one())
 
-    def release(self, case: int) -> None:
+    def release(self, hold_id: int) -> None:
         with self.engine.begin() as db:
-            db.execute(sa.update(self.hold).where(self.hold.c.id == case).values(released_at=DUE))
+            db.execute(sa.update(self.hold).where(self.hold.c.id == hold_id).values(released_at=DUE))
 
     def notes(self, tenant: str | None = None) -> set[int]:
         """The notes that are there."""
         with self.engine.begin() as db:
-            mine = () if tenant is None else (self.note.c.tenant_id == tenant,)
-            return set(db.scalars(sa.select(self.note.c.id).where(*mine)))
+            filters = () if tenant is None else (self.note.c.tenant_id == tenant,)
+            return set(db.scalars(sa.select(self.note.c.id).where(*filters)))
 
     def do(self, *statements: str) -> None:
         """Run SQL that both databases read alike."""
@@ -142,40 +143,44 @@ class Shop:
             return list(db.execute(sa.select(sa.Table(table, sa.MetaData(), autoload_with=db))).all())
 
     @contextmanager
-    def holding(self, tenants: dict[str, list[int]], threads: int = 2) -> Iterator[Tried]:
+    def holding(self, tenants: dict[str, list[int]], threads: int = 2) -> Iterator[HoldLog]:
         """Meanwhile place holds on random notes, see that each that was there stays, and release them."""
-        tried, over = Tried(), threading.Event()
-        work = [threading.Thread(target=self._hold, args=(tenants, tried, over, n)) for n in range(threads)]
-        for thread in work:
+        hold_log, stop = HoldLog(), threading.Event()
+        holders = [
+            threading.Thread(target=self._place_random_holds, args=(tenants, hold_log, stop, n)) for n in range(threads)
+        ]
+        for thread in holders:
             thread.start()
         try:
-            yield tried
+            yield hold_log
         finally:
-            over.set()
-            for thread in work:
+            stop.set()
+            for thread in holders:
                 thread.join()
 
-    def _hold(self, tenants: dict[str, list[int]], tried: Tried, over: threading.Event, seed: int) -> None:
-        chance = random.Random(seed)
-        while not over.is_set():
-            tenant = chance.choice(list(tenants))
-            note = chance.choice(tenants[tenant])
-            there = sa.select(self.note.c.id).where(self.note.c.id == note)
+    def _place_random_holds(
+        self, tenants: dict[str, list[int]], hold_log: HoldLog, stop: threading.Event, seed: int
+    ) -> None:
+        rng = random.Random(seed)
+        while not stop.is_set():
+            tenant = rng.choice(list(tenants))
+            note = rng.choice(tenants[tenant])
+            select_note = sa.select(self.note.c.id).where(self.note.c.id == note)
             with self.engine.begin() as db:
-                case = sa.insert(self.hold).values(tenant_id=tenant, note_id=note).returning(self.hold.c.id)
-                number = db.execute(case).scalar_one()
-                was_there = db.execute(there).first() is not None
-                time.sleep(chance.random() * 0.004)
-            time.sleep(chance.random() * 0.01)
+                insert_hold = sa.insert(self.hold).values(tenant_id=tenant, note_id=note).returning(self.hold.c.id)
+                hold_id = db.execute(insert_hold).scalar_one()
+                existed = db.execute(select_note).first() is not None
+                time.sleep(rng.random() * 0.004)
+            time.sleep(rng.random() * 0.01)
             with self.engine.begin() as db:
-                if was_there:
-                    tried.held.add(note)
-                    if db.execute(there).first() is None:
-                        tried.lost.add(note)
-            self.release(number)
+                if existed:
+                    hold_log.held.add(note)
+                    if db.execute(select_note).first() is None:
+                        hold_log.lost.add(note)
+            self.release(hold_id)
 
 
-class Tried:
+class HoldLog:
     """What came of holds at random."""
 
     def __init__(self) -> None:

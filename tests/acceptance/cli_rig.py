@@ -60,7 +60,7 @@ typer.testing._get_command = cache(typer.main.get_command)
 
 
 @dataclass(frozen=True)
-class Ran:
+class CliResult:
     """What one run of the command did."""
 
     code: int
@@ -83,18 +83,18 @@ class Ran:
         return json.loads(self.err)["error"]
 
 
-def run(*arguments: str, stdin: bytes | str | None = None, env: dict[str, str] | None = None) -> Ran:
+def run(*arguments: str, stdin: bytes | str | None = None, env: dict[str, str] | None = None) -> CliResult:
     """In this process. What the command did not handle is raised here."""
     result = typer.testing.CliRunner().invoke(app, list(arguments), input=stdin, env=env or {}, catch_exceptions=False)
     assert "Traceback" not in result.stderr
-    return Ran(result.exit_code, result.stdout, result.stderr)
+    return CliResult(result.exit_code, result.stdout, result.stderr)
 
 
-def ok(*arguments: str, **more: Any) -> Ran:
+def ok(*arguments: str, **options: Any) -> CliResult:
     """As :func:`run`; it must succeed."""
-    ran = run(*arguments, **more)
-    assert ran.code == 0, ran
-    return ran
+    result = run(*arguments, **options)
+    assert result.code == 0, result
+    return result
 
 
 def environment(**extra: str) -> dict[str, str]:
@@ -122,30 +122,30 @@ def spawn(*arguments: str, cwd: Path, **extra: str) -> subprocess.Popen[str]:
     )
 
 
-def finished(process: subprocess.Popen[str], timeout_s: float = 60) -> Ran:
+def wait_for_exit(process: subprocess.Popen[str], timeout_s: float = 60) -> CliResult:
     """Wait for a process and take its output; kill it if it does not end."""
     try:
-        out, err = process.communicate(timeout=timeout_s)
+        stdout, stderr = process.communicate(timeout=timeout_s)
     except subprocess.TimeoutExpired:
         process.kill()
         process.communicate()
         raise
-    assert "Traceback" not in err, err
-    return Ran(process.returncode, out, err)
+    assert "Traceback" not in stderr, stderr
+    return CliResult(process.returncode, stdout, stderr)
 
 
-def call(*arguments: str, cwd: Path, **extra: str) -> Ran:
+def call(*arguments: str, cwd: Path, **extra: str) -> CliResult:
     """Run a real process to its end."""
-    return finished(spawn(*arguments, cwd=cwd, **extra))
+    return wait_for_exit(spawn(*arguments, cwd=cwd, **extra))
 
 
 def until(condition: Callable[[], Any], timeout_s: float = 60) -> Any:
     """What ``condition`` returns once it is true."""
-    end = time.monotonic() + timeout_s
-    while not (found := condition()):
-        assert time.monotonic() < end, "it never became true"
+    deadline = time.monotonic() + timeout_s
+    while not (result := condition()):
+        assert time.monotonic() < deadline, "it never became true"
         time.sleep(0.02)
-    return found
+    return result
 
 
 @dataclass
@@ -178,14 +178,14 @@ def receiver() -> Iterator[Receiver]:
             body = self.rfile.read(int(self.headers["content-length"]))
             headers = {name.lower(): value for name, value in self.headers.items()}
             state.seen.append((self.path, headers, body))
-            more = state.act(headers, body)
+            extra_headers = state.act(headers, body)
             status = state.answers.get(self.path, 200)
             if status == 0:
                 self.close_connection = True
                 return
             self.send_response(status)
             self.send_header("content-length", "0")
-            for name, value in more.items():
+            for name, value in extra_headers.items():
                 self.send_header(name, value)
             self.end_headers()
 

@@ -15,16 +15,16 @@ def url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
     """A ledger to be made, of each kind."""
     if request.param == "sqlite":
         return f"sqlite:///{tmp_path / 'ledger.db'}"
-    found: str = request.getfixturevalue("database")
-    return found
+    database_url: str = request.getfixturevalue("database")
+    return database_url
 
 
 @pytest.fixture
 def shop(url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
     """A shop whose database can be swept, in the working directory; its ledger is in the same database."""
     monkeypatch.chdir(tmp_path)
-    made = Shop(url, tmp_path)
+    shop = Shop(url, tmp_path)
     ok("init")
     ok("retention", "install")
-    yield made
-    made.engine.dispose()
+    yield shop
+    shop.engine.dispose()

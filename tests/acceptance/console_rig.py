@@ -16,7 +16,7 @@ from starlette.testclient import TestClient
 from tests.acceptance.cleanup_rig import DUE, POLICY, Shop
 from tests.acceptance.cli_rig import Receiver
 from tests.acceptance.test_cleanup_policies import LINES
-from tests.contract.reads_support import BUSY, OK, REFUSED, UNSURE, Desk
+from tests.contract.reads_support import BUSY, OK, REFUSED, UNSURE, LedgerHarness
 
 from redrive import AddressPolicy, Policy, Redrive
 from redrive.console import Console
@@ -28,15 +28,15 @@ from redrive.webhooks.settings import DestinationSettings
 
 UNAUTHORISED = Outcome(OutcomeKind.RETRYABLE, Category.CREDENTIAL_REFUSED, status=401)
 INVALID = Outcome(OutcomeKind.PERMANENT, Category.HTTP_4XX, status=422)
-__all__ = ["BUSY", "HOUR", "INVALID", "OK", "REFUSED", "SECOND", "UNAUTHORISED", "UNSURE", "Night", "night"]
-OWN = {"sec-fetch-site": "same-origin"}
+__all__ = ["BUSY", "HOUR", "INVALID", "OK", "REFUSED", "SECOND", "UNAUTHORISED", "UNSURE", "ConsoleRig", "console_rig"]
+SAME_ORIGIN = {"sec-fetch-site": "same-origin"}
 
 
-class Night:
+class ConsoleRig:
     """One ledger, its application, and a clock that only the test moves."""
 
-    def __init__(self, place: Path | str, **recovery: Any) -> None:
-        self.desk = Desk(place)
+    def __init__(self, location: Path | str, **recovery: Any) -> None:
+        self.desk = LedgerHarness(location)
         self.app = Redrive(
             self.desk.url, environment="test", clock=self.desk.clock, recovery={"approve_over": 10, **recovery}
         )
@@ -45,66 +45,68 @@ class Night:
 
     def destination(self, name: str, tenant: str = "acme", **settings: Any) -> str:
         """Register a destination and return its ID."""
-        chosen = {"policy": Policy(max_attempts=1, max_age=24 * HOUR), **settings}
-        described = DestinationSettings("https://example.com/hooks", **chosen)
-        made = self.app.destinations.add(name, described, tenant=tenant)
-        self.ids[name] = made.destination_id
-        return made.destination_id
+        options = {"policy": Policy(max_attempts=1, max_age=24 * HOUR), **settings}
+        destination_settings = DestinationSettings("https://example.com/hooks", **options)
+        destination = self.app.destinations.add(name, destination_settings, tenant=tenant)
+        self.ids[name] = destination.destination_id
+        return destination.destination_id
 
-    def reach(self, name: str, far: Receiver) -> None:
+    def reach(self, name: str, receiver: Receiver) -> None:
         """Point a destination at a local receiver, so that test events can reach it."""
-        allowed = frozenset({443, far.port})
-        self.app.address_policy = AddressPolicy((ip_network("127.0.0.0/8"),), allowed, allow_http=True)
-        there = self.app.destinations.get(self.ids[name]).settings
-        self.app.destinations.update(self.ids[name], replace(there, url=far.url(f"/{name}"), allow_http=True))
+        ports = frozenset({443, receiver.port})
+        self.app.address_policy = AddressPolicy((ip_network("127.0.0.0/8"),), ports, allow_http=True)
+        settings = self.app.destinations.get(self.ids[name]).settings
+        self.app.destinations.update(self.ids[name], replace(settings, url=receiver.url(f"/{name}"), allow_http=True))
 
     def publish(self, count: int = 1, tenant: str = "acme", event_type: str = "lease.paid") -> list[str]:
         """Publish events to a tenant's destinations and return the delivery IDs."""
-        found = []
+        delivery_ids = []
         for _ in range(count):
             self.events += 1
-            made = self.app.publish(event_type, {"n": self.events}, event_id=f"E-{self.events}", tenant=tenant)
-            found += made.deliveries
-        return found
+            publication = self.app.publish(event_type, {"n": self.events}, event_id=f"E-{self.events}", tenant=tenant)
+            delivery_ids += publication.deliveries
+        return delivery_ids
 
     def to(self, *names: str) -> list[str]:
         """Publish one event and return the IDs of its deliveries to the named destinations."""
-        found = {self.app.operations.show(one).destination: one for one in self.publish()}
-        return [found[self.ids[name]] for name in names]
+        by_destination = {
+            self.app.operations.show(delivery_id).destination: delivery_id for delivery_id in self.publish()
+        }
+        return [by_destination[self.ids[name]] for name in names]
 
     def work(self, answers: Outcome | Mapping[str, Outcome] = OK, took: int = 40_000) -> int:
         """Attempt all due deliveries and return the count. ``answers`` is one outcome, or one per destination."""
-        named = {one: name for name, one in self.ids.items()}
-        desk, done = self.desk, 0
+        names = {destination_id: name for name, destination_id in self.ids.items()}
+        desk, count = self.desk, 0
         desk.change("UPDATE @worker SET seen_at = ?", desk.now)
         while leases := desk.reserve(500):
             desk.pass_time(took)
-            ends = [
-                (lease, answers.get(named.get(lease.destination, ""), OK) if isinstance(answers, Mapping) else answers)
+            outcomes = [
+                (lease, answers.get(names.get(lease.destination, ""), OK) if isinstance(answers, Mapping) else answers)
                 for lease in leases
             ]
-            closings = [desk.closing(lease, outcome) for lease, outcome in ends]
-            with ThreadPoolExecutor(1) as aside:  # a test that drives a browser has an event loop in its own thread
-                aside.submit(desk.end_all, closings).result()
-            done += len(leases)
-        return done
+            closings = [desk.closing(lease, outcome) for lease, outcome in outcomes]
+            with ThreadPoolExecutor(1) as executor:  # a test that drives a browser has an event loop in its own thread
+                executor.submit(desk.end_all, closings).result()
+            count += len(leases)
+        return count
 
     def tested(self, name: str, actor: str) -> None:
         """Record a successful destination test without sending a request."""
-        told = json.dumps({"ok": True, "status": 204, "duration_us": 96_000})
+        details = json.dumps({"ok": True, "status": 204, "duration_us": 96_000})
         self.app.ledger.transact_sync(
-            lambda tx, now: append_audit(tx, now, actor, "destination.tested", self.ids[name], None, None, told),
+            lambda tx, now: append_audit(tx, now, actor, "destination.tested", self.ids[name], None, None, details),
             "operator",
         )
 
     def release(self, answers: Outcome | Mapping[str, Outcome] = OK) -> None:
         """Run every active replay until it stops, with the given outcomes."""
         for _ in range(500):
-            live = self.app.releases.list_running()
-            if not live:
+            active_replays = self.app.releases.list_running()
+            if not active_replays:
                 return
-            for view in live:
-                self.app.releases.step(view.id)
+            for replay in active_replays:
+                self.app.releases.step(replay.id)
             self.work(answers)
             self.desk.pass_time(SECOND)
 
@@ -116,25 +118,25 @@ class Night:
         self, name: str = "ops", role: Role = Role.ADMIN, tenants: list[str] | None = None, **limits: list[str]
     ) -> TestClient:
         """Return a signed-in client that follows redirects."""
-        client = TestClient(Console(self.app), headers=OWN)
-        answer = client.post("/sign-in", data={"token": self.token(name, role, tenants, **limits)})
-        assert answer.status_code == 200, answer.text
+        client = TestClient(Console(self.app), headers=SAME_ORIGIN)
+        response = client.post("/sign-in", data={"token": self.token(name, role, tenants, **limits)})
+        assert response.status_code == 200, response.text
         return client
 
 
 @contextlib.contextmanager
-def night(place: Path | str, **recovery: Any) -> Iterator[Night]:
+def console_rig(location: Path | str, **recovery: Any) -> Iterator[ConsoleRig]:
     """Yield a :class:`Night` and close it afterwards."""
-    made = Night(place, **recovery)
+    rig = ConsoleRig(location, **recovery)
     try:
-        yield made
+        yield rig
     finally:
-        made.app.close()
-        made.desk.close()
+        rig.app.close()
+        rig.desk.close()
 
 
 @contextlib.contextmanager
-def swept(folder: Path) -> Iterator[Redrive]:
+def swept_app(folder: Path) -> Iterator[Redrive]:
     """Yield an application after a sweep in which one tenant failed and another had a legal hold."""
     shop = Shop(f"sqlite:///{folder}/shop.db", folder)
     shop.do(*LINES)
@@ -147,7 +149,7 @@ def swept(folder: Path) -> Iterator[Redrive]:
         app.init()
         app.sweeps.install()
         app.sweeps.run("notes", DUE)
-        with ThreadPoolExecutor(1) as aside:  # a test that drives a browser has an event loop in its own thread
-            aside.submit(app.run, burst=True).result()
+        with ThreadPoolExecutor(1) as executor:  # a test that drives a browser has an event loop in its own thread
+            executor.submit(app.run, burst=True).result()
         yield app
     shop.engine.dispose()

@@ -35,7 +35,7 @@ DEADLINE_S = 20.0
 """No test waits longer than this for anything."""
 
 
-def make(folder: Path, *, name: str = "ledger.db", init: bool = True, **options: Any) -> Redrive:
+def make_app(folder: Path, *, name: str = "ledger.db", init: bool = True, **options: Any) -> Redrive:
     """An application on a ledger in ``folder``, with a worker that is quick to notice things."""
     options.setdefault("worker", WorkerSettings(slots=20, reap_s=0.05, drain_s=5, poll_s=0.5))
     app = Redrive(f"sqlite:///{folder / name}", **options)
@@ -55,7 +55,7 @@ def drain(app: Redrive) -> None:
 
 
 @contextlib.asynccontextmanager
-async def working(app: Redrive) -> Any:
+async def running_worker(app: Redrive) -> Any:
     """A worker for as long as the block lasts; then it is told to stop and must come to an end."""
     stop = asyncio.Event()
     task = asyncio.create_task(app.work(stop=stop))
@@ -74,11 +74,11 @@ async def until(condition: Callable[[], Any]) -> None:
             await asyncio.sleep(0.005)
 
 
-def seen(app: Redrive, delivery: str) -> DeliveryView:
+def show_delivery(app: Redrive, delivery: str) -> DeliveryView:
     return app.operations.show(delivery)
 
 
-def tries(app: Redrive, delivery: str) -> list[tuple[str, str]]:
+def attempt_outcomes(app: Redrive, delivery: str) -> list[tuple[str, str]]:
     """(outcome, category) of each attempt."""
     return [(attempt.outcome, attempt.category) for attempt in attempts(app, delivery)]
 
@@ -87,7 +87,7 @@ def attempts(app: Redrive, delivery: str) -> list[AttemptView]:
     return list(app.operations.attempts(delivery))
 
 
-def dead(app: Redrive) -> list[DeadLetterView]:
+def dead_letters(app: Redrive) -> list[DeadLetterView]:
     return list(app.operations.dead_letters().items)
 
 
@@ -140,7 +140,7 @@ class ManualClock:
         self.now += round(seconds * 1e6)
 
 
-def filled(app: Redrive, count: int, handler: str = "job") -> list[str]:
+def enqueue_jobs(app: Redrive, count: int, handler: str = "job") -> list[str]:
     return [job.delivery_id for job in app.enqueue_many([JobSpec(handler, n, ("n", n)) for n in range(count)])]
 
 
@@ -151,7 +151,7 @@ def environ() -> dict[str, str]:
 # --- a ledger that refuses ---------------------------------------------------------------------------------
 
 
-class Faulty:
+class FaultyLedger:
     """A ledger that refuses some calls; everything else goes to the real one."""
 
     def __init__(self, ledger: SqliteLedger) -> None:
@@ -169,9 +169,9 @@ class Faulty:
             self.refused[name] = self.refused.get(name, 0) + 1
             raise self.refuse[name]
 
-    async def claim(self, *arguments: Any, **rest: Any) -> ClaimResult:
+    async def claim(self, *arguments: Any, **options: Any) -> ClaimResult:
         self._check("claim")
-        return await self._ledger.claim(*arguments, **rest)
+        return await self._ledger.claim(*arguments, **options)
 
     async def close_attempts(self, worker: int, closings: list[AttemptCompletion]) -> list[CompletionStatus]:
         self._check("close_attempts")
@@ -194,9 +194,9 @@ class Faulty:
         return self._ledger.read_sync(query)
 
 
-def faulty(app: Redrive) -> Faulty:
+def inject_faulty_ledger(app: Redrive) -> FaultyLedger:
     """Put a faulty ledger between the application's worker and its file."""
-    wrapper = Faulty(app.ledger)
+    wrapper = FaultyLedger(app.ledger)
     app._ledger = wrapper  # type: ignore[assignment]
     return wrapper
 
@@ -205,7 +205,7 @@ def faulty(app: Redrive) -> Faulty:
 
 
 @dataclass
-class Got:
+class ReceivedRequest:
     """One request as it arrived."""
 
     path: str
@@ -225,10 +225,10 @@ Reply = int | tuple[int, dict[str, str], bytes] | bytes | None
 class Receiver:
     """An HTTP receiver in a thread. ``answer(got, number)`` says what each request gets, 200 unless told otherwise."""
 
-    def __init__(self, answer: Callable[[Got, int], Reply] | None = None) -> None:
-        self.got: list[Got] = []
+    def __init__(self, answer: Callable[[ReceivedRequest, int], Reply] | None = None) -> None:
+        self.got: list[ReceivedRequest] = []
         self.connections = 0
-        self._answer = answer or (lambda got, number: 200)
+        self._respond = answer or (lambda request, number: 200)
         self._lock = threading.Lock()
         self._over = threading.Event()
 
@@ -244,11 +244,13 @@ class Receiver:
 
             def do_POST(self) -> None:
                 body = self.rfile.read(int(self.headers["content-length"]))
-                got = Got(self.path, {name.lower(): value for name, value in self.headers.items()}, body)
+                request = ReceivedRequest(
+                    self.path, {name.lower(): value for name, value in self.headers.items()}, body
+                )
                 with receiver._lock:
-                    receiver.got.append(got)
+                    receiver.got.append(request)
                     number = len(receiver.got)
-                self.reply(receiver._answer(got, number))
+                self.reply(receiver._respond(request, number))
 
             def reply(self, reply: Reply) -> None:
                 if reply is None:
@@ -286,29 +288,32 @@ class Receiver:
     def url(self, path: str = "/") -> str:
         return f"http://127.0.0.1:{self.port}{path}"
 
-    def to(self, path: str) -> list[Got]:
-        return [got for got in self.got if got.path == path]
+    def to(self, path: str) -> list[ReceivedRequest]:
+        return [request for request in self.got if request.path == path]
 
 
-def opened(*ports: int) -> AddressPolicy:
+def loopback_policy(*ports: int) -> AddressPolicy:
     """An operator's policy for tests: loopback, these ports, plain HTTP."""
     return AddressPolicy.build(["127.0.0.0/8"], ports, True)
 
 
-HOOKS = Policy(max_attempts=4, base="1ms", cap="5ms", retry_after_cap=60_000_000)
+HOOK_POLICY = Policy(max_attempts=4, base="1ms", cap="5ms", retry_after_cap=60_000_000)
 
 
 def settings(url: str, **options: Any) -> DestinationSettings:
     """A destination's settings with a quick policy and the test's secret."""
-    options.setdefault("policy", HOOKS)
+    options.setdefault("policy", HOOK_POLICY)
     options.setdefault("secrets", (SigningSecret("env:HOOK_SECRET"),))
     return DestinationSettings(url, allow_http=True, **options)
 
 
 @contextlib.contextmanager
 def rig(
-    folder: Path, answer: Callable[[Got, int], Reply] | None = None, **options: Any
+    folder: Path, answer: Callable[[ReceivedRequest, int], Reply] | None = None, **options: Any
 ) -> Iterator[tuple[Redrive, Receiver]]:
     """A receiver and an application that may send to it."""
-    with Receiver(answer) as receiver, make(folder, address_policy=opened(receiver.port), **options) as app:
+    with (
+        Receiver(answer) as receiver,
+        make_app(folder, address_policy=loopback_policy(receiver.port), **options) as app,
+    ):
         yield app, receiver

@@ -67,23 +67,23 @@ def postgres_backup(server: PostgresServer, *, in_place: bool) -> Iterator[Rewin
     name = server.create_database()
     dump = server.home / f"{name}.dump"
 
-    def tool(program: str, *arguments: str | Path) -> None:
+    def run_tool(program: str, *arguments: str | Path) -> None:
         code, output = run([server.bin / program, *arguments])
         assert code == 0, output
 
     def rewind() -> None:
         if in_place:
-            tool("pg_restore", "--clean", "--single-transaction", "--dbname", server.url(name), dump)
+            run_tool("pg_restore", "--clean", "--single-transaction", "--dbname", server.url(name), dump)
             return
         restored = server.create_database()
-        tool("pg_restore", "--dbname", server.url(restored), dump)
+        run_tool("pg_restore", "--dbname", server.url(restored), dump)
         server.drop_database(name)
         with server.connect() as connection:
             connection.execute(f"ALTER DATABASE {restored} RENAME TO {name}")
 
     try:
         yield Rewindable(
-            server.url(name), lambda: tool("pg_dump", "-Fc", "--no-sync", "-f", dump, server.url(name)), rewind
+            server.url(name), lambda: run_tool("pg_dump", "-Fc", "--no-sync", "-f", dump, server.url(name)), rewind
         )
     finally:
         dump.unlink(missing_ok=True)

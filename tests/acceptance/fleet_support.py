@@ -18,8 +18,8 @@ from redrive.runtime.runner import BurstResult
 from redrive.worker.settings import WorkerSettings
 
 POLICY = Policy(max_attempts=3, base="1ms", cap="5ms")
-LATER = Policy(max_attempts=2, base=3_600_000_000, cap=3_600_000_000)
-QUICK = WorkerSettings(slots=10, lease_s=2.0, reap_s=0.05, poll_s=0.5, drain_s=5.0)
+HOUR_BACKOFF = Policy(max_attempts=2, base=3_600_000_000, cap=3_600_000_000)
+FAST_WORKER = WorkerSettings(slots=10, lease_s=2.0, reap_s=0.05, poll_s=0.5, drain_s=5.0)
 Route = tuple[str, int]
 
 
@@ -35,7 +35,7 @@ def execute(url: str, text: str) -> list[tuple[Any, ...]]:
         return cursor.fetchall() if cursor.description else []
 
 
-def plant_step(url: str, version: int, *, breaking: bool) -> None:
+def insert_unknown_migration(url: str, version: int, *, breaking: bool) -> None:
     """Record a step of the schema that this release does not know."""
     execute(
         url,
@@ -46,30 +46,30 @@ def plant_step(url: str, version: int, *, breaking: bool) -> None:
         execute(url, f"PRAGMA user_version = {version}")
 
 
-def registered(app: Redrive, *routes: Route, name: str | None = None) -> int:
+def register_worker(app: Redrive, *routes: Route, name: str | None = None) -> int:
     """A worker of this process, on the register alone; its number."""
     return asyncio.run(app.ledger.register_worker(name or f"wrk_{secrets.token_hex(4)}", routes))
 
 
-def reserved(app: Redrive, worker: int, routes: Sequence[Route], limit: int, lease_s: float = 60.0) -> int:
+def claim_count(app: Redrive, worker: int, routes: Sequence[Route], limit: int, lease_s: float = 60.0) -> int:
     """Have a registered worker take up to ``limit`` deliveries; how many it got."""
     return len(asyncio.run(app.ledger.claim(worker, routes, LaneDemand(limit), int(lease_s * 1e6))).leases)
 
 
-def made(url: str, *, init: bool = True, **options: Any) -> Redrive:
-    app = Redrive(url, worker=options.pop("worker", QUICK), **options)
+def make_fleet_app(url: str, *, init: bool = True, **options: Any) -> Redrive:
+    app = Redrive(url, worker=options.pop("worker", FAST_WORKER), **options)
     if init:
         app.init()
     return app
 
 
-def job(app: Redrive, ran: list[Any] | None = None, name: str = "job", **options: Any) -> None:
+def register_handler(app: Redrive, payloads: list[Any] | None = None, name: str = "job", **options: Any) -> None:
     """Give an application a handler that notes what it is given."""
 
     @app.handler(name, policy=options.pop("policy", POLICY), **options)
     async def handle(context: Context, payload: Any) -> None:
-        if ran is not None:
-            ran.append(payload)
+        if payloads is not None:
+            payloads.append(payload)
 
 
 def burst(app: Redrive, **options: Any) -> BurstResult | None:

@@ -24,7 +24,7 @@ from typing import Any, Final
 from redrive import Redrive
 from redrive.errors import RedriveError
 
-CHILD_S: Final = 60
+CHILD_TIMEOUT_S: Final = 60
 """Seconds that a child may take: an enqueue that hangs would take for ever."""
 
 
@@ -34,12 +34,12 @@ def application(url: str) -> Redrive:
     return app
 
 
-def enqueue(app: Redrive, key: str, **more: Any) -> None:
+def enqueue(app: Redrive, key: str, **options: Any) -> None:
     """Enqueue one, and say so once it returned."""
-    tell(key, app.enqueue("job", key, key=key, **more).delivery_id)
+    report(key, app.enqueue("job", key, key=key, **options).delivery_id)
 
 
-def tell(*words: str) -> None:
+def report(*words: str) -> None:
     os.write(1, (" ".join(words) + "\n").encode())  # at once: lines of several processes do not mix
 
 
@@ -50,20 +50,20 @@ def child(work: Callable[[], None], fork: Callable[[], int] = os.fork) -> int:
         return pid
     signal.signal(signal.SIGALRM, signal.SIG_DFL)
     faulthandler.register(signal.SIGALRM, chain=True)
-    signal.alarm(CHILD_S)
+    signal.alarm(CHILD_TIMEOUT_S)
     try:
         work()
     except BaseException as exc:
-        tell("error", type(exc).__name__, str(exc), str(getattr(exc, "hint", "")))
+        report("error", type(exc).__name__, str(exc), str(getattr(exc, "hint", "")))
         os._exit(1)
     os._exit(0)
 
 
-def ended(*pids: int) -> None:
+def wait_for_children(*pids: int) -> None:
     for pid in pids:
         _, status = os.waitpid(pid, 0)
         if status:
-            tell("error", "a child ended with", str(os.waitstatus_to_exitcode(status)))
+            report("error", "a child ended with", str(os.waitstatus_to_exitcode(status)))
 
 
 def idle(app: Redrive, url: str, count: int) -> None:
@@ -71,7 +71,7 @@ def idle(app: Redrive, url: str, count: int) -> None:
     enqueue(app, "before")
     pids = [child(lambda n=n: enqueue(app, f"child-{n}")) for n in range(count)]  # type: ignore[misc]
     enqueue(app, "meanwhile")
-    ended(*pids)
+    wait_for_children(*pids)
     enqueue(app, "after")
 
 
@@ -87,17 +87,17 @@ def moments(app: Redrive, url: str, count: int) -> None:
             if n % 5 == 0:
                 app.operations.status()
 
-    async def both(n: int) -> None:
-        made = await asyncio.gather(*(app.enqueue_async("job", f"a{n}-{i}", key=f"a{n}-{i}") for i in (1, 2)))
-        for i, one in enumerate(made, 1):
-            tell(f"a{n}-{i}", one.delivery_id)
+    async def enqueue_two(n: int) -> None:
+        jobs = await asyncio.gather(*(app.enqueue_async("job", f"a{n}-{i}", key=f"a{n}-{i}") for i in (1, 2)))
+        for i, job in enumerate(jobs, 1):
+            report(f"a{n}-{i}", job.delivery_id)
 
     def in_child(n: int) -> None:
         enqueue(app, f"c{n}")
         if n % 3 == 0:
-            asyncio.run(both(n))
+            asyncio.run(enqueue_two(n))
         if n % 4 == 0:
-            ended(child(lambda: enqueue(app, f"grandchild-{n}")))
+            wait_for_children(child(lambda: enqueue(app, f"grandchild-{n}")))
 
     threads = [threading.Thread(target=work, args=(f"t{n}",)) for n in range(3)]
     for thread in threads:
@@ -107,8 +107,8 @@ def moments(app: Redrive, url: str, count: int) -> None:
         time.sleep(random.random() * 0.01)
         running.append(child(lambda n=n: in_child(n)))  # type: ignore[misc]
         if len(running) == 4:
-            ended(running.pop(0))
-    ended(*running)
+            wait_for_children(running.pop(0))
+    wait_for_children(*running)
     stop.set()
     for thread in threads:
         thread.join()
@@ -117,22 +117,22 @@ def moments(app: Redrive, url: str, count: int) -> None:
 def daemon(app: Redrive, url: str, count: int) -> None:
     """The parent ends at once; what works on is its grandchild."""
     enqueue(app, "before")
-    out, into = os.pipe()
+    read_fd, write_fd = os.pipe()
 
     def begin() -> None:
         os.setsid()
         child(work)
 
     def work() -> None:
-        os.close(out)
+        os.close(read_fd)
         for n in range(count):
             enqueue(app, f"daemon-{n}")
-        os.write(into, b"done")
+        os.write(write_fd, b"done")
 
-    ended(child(begin))
+    wait_for_children(child(begin))
     app.close()
-    os.close(into)
-    assert os.read(out, 10) == b"done"
+    os.close(write_fd)
+    assert os.read(read_fd, 10) == b"done"
 
 
 def detached(app: Redrive, url: str, count: int) -> None:
@@ -147,7 +147,7 @@ def detached(app: Redrive, url: str, count: int) -> None:
 
     pid = child(work)
     enqueue(app, "meanwhile")
-    ended(pid)
+    wait_for_children(pid)
     enqueue(app, "after")
 
 
@@ -156,16 +156,16 @@ def worked(app: Redrive, url: str, count: int) -> None:
 
     @app.handler("forking")
     def forking(context: Any, payload: Any) -> None:
-        ended(child(lambda: enqueue(app, "forked-in-a-job")))
+        wait_for_children(child(lambda: enqueue(app, "forked-in-a-job")))
 
-    tell("forking", app.enqueue("forking", key=1).delivery_id)
+    report("forking", app.enqueue("forking", key=1).delivery_id)
     for n in range(count):
         enqueue(app, f"before-{n}")
-    ended(*(child(lambda: app.run(until_idle=True)) for _ in range(2)))
+    wait_for_children(*(child(lambda: app.run(until_idle=True)) for _ in range(2)))
     app.run(until_idle=True)
-    done = app.operations.status().dispositions["delivered"].count
-    if done != count + 2:
-        tell("error", f"{done} of {count + 2} are done")
+    delivered = app.operations.status().dispositions["delivered"].count
+    if delivered != count + 2:
+        report("error", f"{delivered} of {count + 2} are done")
 
 
 def executed(app: Redrive, url: str, count: int) -> None:
@@ -175,7 +175,7 @@ def executed(app: Redrive, url: str, count: int) -> None:
     def work() -> None:
         os.execv(sys.executable, [sys.executable, "-m", "tests.acceptance.fork_child", "one", url, "0"])
 
-    ended(child(work))
+    wait_for_children(child(work))
     subprocess.run([sys.executable, "-c", "pass"], check=True, preexec_fn=os.setsid)
     enqueue(app, "after")
 
@@ -202,7 +202,7 @@ def signalled(app: Redrive, url: str, count: int) -> None:
         enqueue(app, f"main-{n}")
         app.operations.status()
     signal.setitimer(signal.ITIMER_REAL, 0)
-    ended(*pids)
+    wait_for_children(*pids)
 
 
 def pooled(app: Redrive, url: str, count: int) -> None:
@@ -226,22 +226,22 @@ def answers(app: Redrive, url: str, count: int) -> None:
     """Parent and children read at the same time: each gets its own answers."""
     ids = [app.enqueue("job", n, key=f"k{n}").delivery_id for n in range(4)]
 
-    def read(mine: str) -> None:
+    def read(expected_id: str) -> None:
         for _ in range(count):
-            found = app.operations.show(mine).id
-            if found != mine:
-                raise RuntimeError(f"asked for {mine}, got {found}")
+            actual_id = app.operations.show(expected_id).id
+            if actual_id != expected_id:
+                raise RuntimeError(f"asked for {expected_id}, got {actual_id}")
 
-    pids = [child(lambda one=one: read(one)) for one in ids[1:]]  # type: ignore[misc]
+    pids = [child(lambda delivery_id=delivery_id: read(delivery_id)) for delivery_id in ids[1:]]  # type: ignore[misc]
     read(ids[0])
-    ended(*pids)
+    wait_for_children(*pids)
 
 
 def untold(app: Redrive, url: str, count: int) -> None:
     """Forks that Python is not told of, as some application servers make them."""
     enqueue(app, "before")
     for n in range(count):
-        ended(child(lambda n=n: enqueue(app, f"untold-{n}"), ctypes.PyDLL(None).fork))  # type: ignore[misc]
+        wait_for_children(child(lambda n=n: enqueue(app, f"untold-{n}"), ctypes.PyDLL(None).fork))  # type: ignore[misc]
         enqueue(app, f"after-{n}")
 
 
@@ -259,7 +259,7 @@ def refused(app: Redrive, url: str, count: int) -> None:
     for _ in range(count):
         refuse()
 
-    ended(child(work))
+    wait_for_children(child(work))
     enqueue(app, "after")
 
 
@@ -269,7 +269,7 @@ def main() -> None:
     try:
         globals()[scenario](app, url, int(count))
     except RedriveError as exc:
-        tell("error", type(exc).__name__, str(exc))
+        report("error", type(exc).__name__, str(exc))
     app.close()
 
 

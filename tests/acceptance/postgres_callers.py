@@ -33,15 +33,15 @@ ASYNC = [
     "AsyncSession psycopg",
     "AsyncSession asyncpg",
 ]
-WAYS = [*SYNC, *ASYNC]
+CONNECTION_KINDS = [*SYNC, *ASYNC]
 DEADLINE_S = 20.0
-_idle: dict[int, list[str]] = {}
+_idle_ledgers: dict[int, list[str]] = {}
 """Ledgers that no test uses, by their server's port: making one takes longer than most tests."""
 FILLED = (
     "identity, event, delivery, delivery_state, generation, attempt, dead_letter, transition, repeat, repeat_count, "
     "rejection, receiver_duplicate, destination, subscription, handler, worker, audit, gate, pending_key"
 )
-CLEAN = (
+RESET_STATEMENTS = (
     "DROP SCHEMA IF EXISTS trap CASCADE",
     f"SET session_replication_role = replica; SET search_path = redrive, public; TRUNCATE mine, {FILLED}; "
     "RESET session_replication_role",
@@ -50,24 +50,24 @@ CLEAN = (
 _aliases = itertools.count(1)
 
 
-async def nothing(context: Context, payload: Any) -> None:
+async def noop_handler(context: Context, payload: Any) -> None:
     pass
 
 
 @contextlib.contextmanager
 def ledger(postgres: PostgresServer) -> Iterator[str]:
     """The URL of a ledger of one test's own, and of a table ``mine``: empty, though perhaps used by an earlier test."""
-    idle = _idle.setdefault(postgres.port, [])
-    url = idle.pop() if idle else _made(postgres)
+    idle = _idle_ledgers.setdefault(postgres.port, [])
+    url = idle.pop() if idle else _create_ledger(postgres)
     yield url
     # Sessions that a failed test left open would be waited for: its database is not used again.
     with psycopg.connect(url, autocommit=True) as conn:
-        for text in CLEAN:
+        for text in RESET_STATEMENTS:
             conn.execute(text)
     idle.append(url)
 
 
-def _made(postgres: PostgresServer) -> str:
+def _create_ledger(postgres: PostgresServer) -> str:
     url = postgres.url(postgres.create_database())
     with Redrive(url) as app:
         app.init()
@@ -81,7 +81,7 @@ def application(url: str, **options: Any) -> Iterator[Redrive]:
     """An application with one handler, ``job``."""
     options.setdefault("worker", WorkerSettings(slots=20, reap_s=0.05, drain_s=5, poll_s=0.5))
     with Redrive(url, **options) as app:
-        app.handler("job")(nothing)
+        app.handler("job")(noop_handler)
         yield app
 
 
@@ -105,43 +105,43 @@ class Caller:
         self._rollback = rollback
         self.waits = waits
 
-    async def _did(self, done: Any) -> Any:
-        return await done if self.waits else done
+    async def _await_if_async(self, result: Any) -> Any:
+        return await result if self.waits else result
 
     async def execute(self, sql: str) -> Any:
         """Run a statement; its rows, if the way has any to give."""
-        return await self._did(self._execute(sql))
+        return await self._await_if_async(self._execute(sql))
 
     async def commit(self) -> None:
-        await self._did(self._commit())
+        await self._await_if_async(self._commit())
 
     async def rollback(self) -> None:
-        await self._did(self._rollback())
+        await self._await_if_async(self._rollback())
 
-    async def call(self, app: Redrive, method: str, *arguments: Any, **named: Any) -> Any:
+    async def call(self, app: Redrive, method: str, *arguments: Any, **kwargs: Any) -> Any:
         """A method of the application on this connection; the one whose name ends in ``_async`` where one waits."""
         function = getattr(app, f"{method}_async" if self.waits else method)
-        return await self._did(function(*arguments, connection=self.conn, **named))
+        return await self._await_if_async(function(*arguments, connection=self.conn, **kwargs))
 
 
 @contextlib.asynccontextmanager
-async def calling(url: str, way: str, level: str = "READ COMMITTED") -> AsyncIterator[Caller]:
+async def caller_transaction(url: str, connection_kind: str, level: str = "READ COMMITTED") -> AsyncIterator[Caller]:
     """A transaction of that isolation level, in which ``mine`` has got a row."""
-    kind, _, driver = way.partition(" ")
-    opened = _OPENED.get(way) or _OPENED[kind]
-    async with opened(url, level, driver) as caller:
+    kind, _, driver = connection_kind.partition(" ")
+    open_caller = _OPENERS.get(connection_kind) or _OPENERS[kind]
+    async with open_caller(url, level, driver) as caller:
         await caller.execute("INSERT INTO mine VALUES (1)")
         yield caller
 
 
-def drive(way: str, work: Coroutine[Any, Any, T]) -> T:
+def drive(connection_kind: str, work: Coroutine[Any, Any, T]) -> T:
     """Run a test's body."""
-    if way in SYNC:
+    if connection_kind in SYNC:
         try:
             work.send(None)
-        except StopIteration as end:
-            done: T = end.value
-            return done
+        except StopIteration as stop:
+            result: T = stop.value
+            return result
         raise AssertionError("a synchronous way has waited")
 
     async def bounded() -> T:
@@ -155,11 +155,11 @@ def drive(way: str, work: Coroutine[Any, Any, T]) -> T:
 async def _psycopg(url: str, level: str, _: str) -> AsyncIterator[Caller]:
     with psycopg.connect(url) as conn:
         conn.isolation_level = psycopg.IsolationLevel[level.replace(" ", "_")]
-        yield Caller(conn, lambda sql: _fetched(conn.execute(sql)), conn.commit, conn.rollback, False)
+        yield Caller(conn, lambda sql: _fetch_rows(conn.execute(sql)), conn.commit, conn.rollback, False)
         conn.rollback()
 
 
-def _fetched(cursor: Any) -> Any:
+def _fetch_rows(cursor: Any) -> Any:
     return cursor.fetchall() if cursor.description else None
 
 
@@ -205,10 +205,10 @@ def _engine_url(url: str, driver: str) -> str:
 
 
 @contextlib.asynccontextmanager
-async def _sqlalchemy(url: str, level: str, way: str) -> AsyncIterator[Caller]:
+async def _sqlalchemy(url: str, level: str, kind: str) -> AsyncIterator[Caller]:
     engine = sa.create_engine(_engine_url(url, "psycopg"), isolation_level=level)
     try:
-        with Session(engine) if way == "Session" else engine.connect() as conn:
+        with Session(engine) if kind == "Session" else engine.connect() as conn:
 
             def execute(sql: str) -> Any:
                 result: Any = conn.execute(sa.text(sql))
@@ -220,10 +220,10 @@ async def _sqlalchemy(url: str, level: str, way: str) -> AsyncIterator[Caller]:
 
 
 @contextlib.asynccontextmanager
-async def _sqlalchemy_async(url: str, level: str, way: str, driver: str) -> AsyncIterator[Caller]:
+async def _sqlalchemy_async(url: str, level: str, kind: str, driver: str) -> AsyncIterator[Caller]:
     engine = create_async_engine(_engine_url(url, driver), isolation_level=level)
     try:
-        async with AsyncSession(engine) if way == "AsyncSession" else engine.connect() as conn:
+        async with AsyncSession(engine) if kind == "AsyncSession" else engine.connect() as conn:
 
             async def execute(sql: str) -> Any:
                 result: Any = await conn.execute(sa.text(sql))
@@ -247,9 +247,9 @@ def django_connection(url: str, level: str = "READ COMMITTED") -> Iterator[Any]:
         django.setup()
     alias = f"test{next(_aliases)}"
     parts = urlsplit(url)
-    given: dict[str, Any] = {"ENGINE": "django.db.backends.sqlite3", "NAME": parts.path[1:]}
+    config: dict[str, Any] = {"ENGINE": "django.db.backends.sqlite3", "NAME": parts.path[1:]}
     if parts.scheme != "sqlite":
-        given = {
+        config = {
             "ENGINE": "django.db.backends.postgresql",
             "NAME": parts.path.lstrip("/"),
             "USER": parts.username,
@@ -257,7 +257,7 @@ def django_connection(url: str, level: str = "READ COMMITTED") -> Iterator[Any]:
             "PORT": parts.port,
             "OPTIONS": {"isolation_level": psycopg.IsolationLevel[level.replace(" ", "_")]},
         }
-    connections.settings[alias] = connections.configure_settings({alias: given, "default": {}})[alias]
+    connections.settings[alias] = connections.configure_settings({alias: config, "default": {}})[alias]
     try:
         yield ConnectionProxy(connections, alias)
     finally:
@@ -275,7 +275,7 @@ async def _django(url: str, level: str, _: str) -> AsyncIterator[Caller]:
         def execute(sql: str) -> Any:
             with conn.cursor() as cursor:
                 cursor.execute(sql)
-                return _fetched(cursor)
+                return _fetch_rows(cursor)
 
         with contextlib.ExitStack() as stack:
             atomic = stack.enter_context(transaction.atomic(using=conn.alias))
@@ -288,7 +288,7 @@ async def _django(url: str, level: str, _: str) -> AsyncIterator[Caller]:
             yield Caller(conn, execute, stack.close, rollback, False)
 
 
-_OPENED: dict[str, Callable[[str, str, str], contextlib.AbstractAsyncContextManager[Caller]]] = {
+_OPENERS: dict[str, Callable[[str, str, str], contextlib.AbstractAsyncContextManager[Caller]]] = {
     "psycopg": _psycopg,
     "psycopg async": _psycopg_async,
     "asyncpg": _asyncpg,

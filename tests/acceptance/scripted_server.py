@@ -18,7 +18,7 @@ STEP_TIMEOUT_S = 10.0
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
 
-class Gone(Exception):
+class PeerClosed(Exception):
     """The peer or a step has closed the connection: the script ends here."""
 
 
@@ -36,16 +36,16 @@ class Peer:
         try:
             data = self.sock.recv(65_536)
         except OSError:
-            raise Gone from None
+            raise PeerClosed from None
         if not data:
-            raise Gone
+            raise PeerClosed
         self.received += data
 
     def send(self, data: bytes) -> None:
         try:
             self.sock.sendall(data)
         except OSError:
-            raise Gone from None
+            raise PeerClosed from None
 
     def close(self) -> None:
         if self.is_open:
@@ -128,7 +128,7 @@ class Wait(Step):
             raise AssertionError("the event of a script was never set")
 
 
-class Deaf(Step):
+class StopReading(Step):
     """Read nothing until the server is closed."""
 
     def __init__(self) -> None:
@@ -150,7 +150,7 @@ class Fin(Step):
 
     def run(self, peer: Peer) -> None:
         peer.close()
-        raise Gone
+        raise PeerClosed
 
 
 class Rst(Step):
@@ -160,7 +160,7 @@ class Rst(Step):
         peer.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         # Under TLS the wrapper owns the descriptor: closing it is what resets.
         peer.close()
-        raise Gone
+        raise PeerClosed
 
 
 class Tunnel(Step):
@@ -169,13 +169,13 @@ class Tunnel(Step):
     def run(self, peer: Peer) -> None:
         target = bytes(peer.received[: peer.read_to]).split(b" ")[1].decode()
         host, _, port = target.rpartition(":")
-        with socket.create_connection((host.strip("[]"), int(port)), timeout=STEP_TIMEOUT_S) as far:
+        with socket.create_connection((host.strip("[]"), int(port)), timeout=STEP_TIMEOUT_S) as upstream:
             peer.send(b"HTTP/1.1 200 Connection established\r\nVia: 1.1 test\r\n\r\n")
-            back = threading.Thread(target=_pump, args=(far, peer.sock))
-            back.start()
-            _pump(peer.sock, far)
-            back.join(STEP_TIMEOUT_S)
-        raise Gone
+            return_pump = threading.Thread(target=_pump, args=(upstream, peer.sock))
+            return_pump.start()
+            _pump(peer.sock, upstream)
+            return_pump.join(STEP_TIMEOUT_S)
+        raise PeerClosed
 
 
 def _pump(source: socket.socket, target: socket.socket) -> None:
@@ -218,7 +218,7 @@ class ScriptedServer:
         self._listener.close()
         for script in self._scripts:
             for step in script:
-                if isinstance(step, Deaf):
+                if isinstance(step, StopReading):
                     step.over.set()
                 elif isinstance(step, Drip):
                     step.stopped.set()
@@ -244,22 +244,22 @@ class ScriptedServer:
             script = self._scripts[min(len(self.peers), len(self._scripts) - 1)]
             peer = Peer(sock)
             self.peers.append(peer)
-            thread = threading.Thread(target=self._follow, args=(peer, script))
+            thread = threading.Thread(target=self._run_script, args=(peer, script))
             self._threads.append(thread)
             thread.start()
 
-    def _follow(self, peer: Peer, script: Script) -> None:
+    def _run_script(self, peer: Peer, script: Script) -> None:
         try:
             if self._tls is not None:
                 try:
                     peer.sock = self._tls.wrap_socket(peer.sock, server_side=True)
                 except OSError:
-                    raise Gone from None
+                    raise PeerClosed from None
             for step in script:
                 step.run(peer)
             while True:
                 peer.recv()
-        except Gone:
+        except PeerClosed:
             pass
         except BaseException as exc:
             self.errors.append(exc)
@@ -275,14 +275,14 @@ class ScriptedServer:
     @property
     def requests(self) -> list[bytes]:
         """Every request, in order of connections; a partial one counts as what there is of it."""
-        seen: list[bytes] = []
+        requests: list[bytes] = []
         for peer in self.peers:
-            rest = bytes(peer.received)
-            while rest:
-                size = request_size(rest) or len(rest)
-                seen.append(rest[:size])
-                rest = rest[size:]
-        return seen
+            remaining = bytes(peer.received)
+            while remaining:
+                size = request_size(remaining) or len(remaining)
+                requests.append(remaining[:size])
+                remaining = remaining[size:]
+        return requests
 
 
 def request_size(data: bytes) -> int | None:

@@ -35,27 +35,27 @@ def no_loopback(address: IPAddress) -> str | None:
     return "loopback" if address.is_loopback else None
 
 
-def endpoint(port: int, host: str = "127.0.0.1", **terms: Any) -> HttpEndpoint:
-    return HttpEndpoint(terms.pop("scheme", "http"), host, port, guard=terms.pop("guard", allow), **terms)
+def endpoint(port: int, host: str = "127.0.0.1", **options: Any) -> HttpEndpoint:
+    return HttpEndpoint(options.pop("scheme", "http"), host, port, guard=options.pop("guard", allow), **options)
 
 
-def request(at: HttpEndpoint, body: bytes = BODY, **more: Any) -> Request:
-    headers = more.pop("headers", [(b"Content-Type", b"application/json"), (b"webhook-id", b"dlv_1")])
-    return Request(at, more.pop("target", b"/hook?x=1"), headers, body, **more)
+def request(destination: HttpEndpoint, body: bytes = BODY, **options: Any) -> Request:
+    headers = options.pop("headers", [(b"Content-Type", b"application/json"), (b"webhook-id", b"dlv_1")])
+    return Request(destination, options.pop("target", b"/hook?x=1"), headers, body, **options)
 
 
-async def one(asked: Request, **terms: Any) -> Observation:
+async def send_once(http_request: Request, **options: Any) -> Observation:
     """Send one request with a sender of its own, and see that it leaves nothing open."""
-    sender = Sender(**terms)
+    sender = Sender(**options)
     try:
-        seen = await sender.send(asked)
+        observation = await sender.send(http_request)
     finally:
         await sender.close()
     assert sender.connections == 0
-    return seen
+    return observation
 
 
-class Names:
+class FakeResolver:
     """A resolver with its answers written down. An answer may be an error, or None for silence."""
 
     def __init__(self, **answers: list[str] | OSError | None) -> None:
@@ -90,7 +90,7 @@ __all__ = [
     "SHORT",
     "Fault",
     "HttpEndpoint",
-    "Names",
+    "FakeResolver",
     "Phase",
     "Proxy",
     "Request",
@@ -105,7 +105,7 @@ __all__ = [
     "closed_port",
     "endpoint",
     "no_loopback",
-    "one",
+    "send_once",
     "only_loopback",
     "open_files",
     "request",

@@ -15,13 +15,13 @@ TWICE = Policy(max_attempts=2, base="1ms", cap="1ms")
 events = []
 
 
-class Memory(sentry_sdk.Transport):
+class MemoryTransport(sentry_sdk.Transport):
     def capture_envelope(self, envelope):
         events.extend(json.loads(item.get_bytes()) for item in envelope.items if item.type == "event")
 
 
 sentry_sdk.init(
-    dsn="http://key@127.0.0.1/1", transport=Memory, auto_enabling_integrations=False, attach_stacktrace=True
+    dsn="http://key@127.0.0.1/1", transport=MemoryTransport, auto_enabling_integrations=False, attach_stacktrace=True
 )
 app = Redrive()
 instrument(app, **json.loads(sys.argv[1]))

@@ -61,15 +61,17 @@ class Source:
 
     def publish(self, payloads: Sequence[Any], headers: Mapping[str, str] | None = None, to: str = "") -> None:
         """Publish strings unchanged, and other values as JSON. Every message gets its own ID."""
-        bodies = [one if isinstance(one, str) else json.dumps(one) for one in payloads]
+        bodies = [payload if isinstance(payload, str) else json.dumps(payload) for payload in payloads]
         headers, to = dict(headers or {}), to or self.queue
         if self.kind == "rabbitmq":
             producer = self.client.Producer()
             for body in bodies:
                 producer.publish(body, to, delivery_mode=1, headers=headers, message_id=secrets.token_hex(8))
         elif self.kind == "sqs":
-            typed = {name: {"DataType": "String", "StringValue": value} for name, value in headers.items()}
-            entries = [{"Id": str(n), "MessageBody": body, "MessageAttributes": typed} for n, body in enumerate(bodies)]
+            attributes = {name: {"DataType": "String", "StringValue": value} for name, value in headers.items()}
+            entries = [
+                {"Id": str(n), "MessageBody": body, "MessageAttributes": attributes} for n, body in enumerate(bodies)
+            ]
             url = self._sqs_url(to)
             for start in range(0, len(entries), 10):
                 self.client.send_message_batch(QueueUrl=url, Entries=entries[start : start + 10])
@@ -82,8 +84,10 @@ class Source:
         if self.kind == "rabbitmq":
             return self.client.default_channel.queue_declare(self.queue, passive=True).message_count
         if self.kind == "sqs":
-            found = self.attributes(self.queue)
-            return int(found["ApproximateNumberOfMessages"]) + int(found["ApproximateNumberOfMessagesNotVisible"])
+            attributes = self.attributes(self.queue)
+            return int(attributes["ApproximateNumberOfMessages"]) + int(
+                attributes["ApproximateNumberOfMessagesNotVisible"]
+            )
         (group,) = self.client.xinfo_groups(self.queue)
         return group["pending"] + len(self.client.xrange(self.queue, b"(" + group["last-delivered-id"]))
 
@@ -91,10 +95,10 @@ class Source:
         """Read the broker's dead-letter queue, sorted."""
         if self.kind == "rabbitmq":
             messages = iter(lambda: self.client.default_channel.basic_get(self.dead, no_ack=True), None)
-            bodies = [one.body for one in messages]
+            bodies = [message.body for message in messages]
         elif self.kind == "sqs":
             response = self.client.receive_message(QueueUrl=self._sqs_url(self.dead), MaxNumberOfMessages=10)
-            bodies = [one["Body"] for one in response.get("Messages", [])]
+            bodies = [message["Body"] for message in response.get("Messages", [])]
         else:
             bodies = [fields[b"body"] for _, fields in self.client.xrange(self.dead)]
         return sorted(body if isinstance(body, str) else body.decode() for body in bodies)
@@ -108,7 +112,7 @@ class Source:
 
 
 @contextlib.contextmanager
-def working(app: Redrive) -> Iterator[None]:
+def running_worker(app: Redrive) -> Iterator[None]:
     """Run a worker in a thread for the duration of the block."""
     stop = asyncio.Event()
     with contextlib.closing(asyncio.new_event_loop()) as loop:
@@ -122,7 +126,7 @@ def working(app: Redrive) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def logged() -> Iterator[io.StringIO]:
+def captured_log() -> Iterator[io.StringIO]:
     """Capture redrive's log. ``caplog`` misses it once a command has configured logging."""
     handler = logging.StreamHandler(io.StringIO())
     with pytest.MonkeyPatch.context() as patch:

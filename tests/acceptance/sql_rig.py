@@ -32,8 +32,8 @@ class Ledger:
         return self.conn.execute(query, params).fetchall()
 
     def row(self, query: str, *params: object) -> tuple[Any, ...]:
-        (found,) = self.rows(query, *params)
-        return found
+        (row,) = self.rows(query, *params)
+        return row
 
     def count(self, table: str = "delivery") -> int:
         number: int = self.row(f"SELECT count(*) FROM redrive.{table}")[0]
@@ -53,18 +53,18 @@ class Ledger:
 
 
 @contextlib.contextmanager
-def opened(database: str) -> Iterator[Ledger]:
+def open_sql_ledger(database: str) -> Iterator[Ledger]:
     with Redrive(database, environment="shop") as app:
         app.init()
         with psycopg.connect(database, autocommit=True, application_name="shop-frontend") as conn:
-            made = Ledger(app, conn)
+            ledger = Ledger(app, conn)
 
             @app.handler("job", policy=RETRIED)
             async def job(context: Any, payload: Any) -> None:
-                made.ran.append((context.delivery_id, payload))
+                ledger.ran.append((context.delivery_id, payload))
 
-            made.work()
-            yield made
+            ledger.work()
+            yield ledger
 
 
 def subscribe(ledger: Ledger, name: str, *filters: str, tenant: str = "default") -> str:

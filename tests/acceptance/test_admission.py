@@ -15,9 +15,17 @@ from typing import Any
 import psycopg
 import pytest
 from tests.acceptance.cli_rig import ok, run
-from tests.acceptance.engine_support import make
-from tests.acceptance.postgres_callers import WAYS, application, calling, count, drive, ledger, query
-from tests.acceptance.sql_rig import Ledger, opened, subscribe
+from tests.acceptance.engine_support import make_app
+from tests.acceptance.postgres_callers import (
+    CONNECTION_KINDS,
+    application,
+    caller_transaction,
+    count,
+    drive,
+    ledger,
+    query,
+)
+from tests.acceptance.sql_rig import Ledger, open_sql_ledger, subscribe
 from tests.services.postgres import PostgresServer
 from tests.wording import mentions
 
@@ -29,8 +37,8 @@ from redrive.ledger.limits import gates
 from redrive.webhooks.settings import DestinationSettings
 
 
-def allow(app: Redrive, gate: Gate, most: int, when_full: WhenFull = WhenFull.REFUSE) -> None:
-    limit = Limit(max_waiting=most, when_full=when_full)
+def set_max_waiting(app: Redrive, gate: Gate, max_waiting: int, when_full: WhenFull = WhenFull.REFUSE) -> None:
+    limit = Limit(max_waiting=max_waiting, when_full=when_full)
     app.ledger.transact_sync(lambda tx, now: gates.set_limit(tx, now, gate, limit, actor="ada"))
 
 
@@ -38,7 +46,7 @@ def tenant(name: str) -> Gate:
     return Gate(GateKind.TENANT, name)
 
 
-async def nothing(context: Context, payload: Any) -> None:
+async def noop_handler(context: Context, payload: Any) -> None:
     pass
 
 
@@ -46,18 +54,18 @@ async def nothing(context: Context, payload: Any) -> None:
 def app(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Redrive]:
     """An application with a handler ``job``, on either ledger."""
     if request.param == "sqlite":
-        with make(tmp_path) as made:
-            made.handler("job")(nothing)
-            yield made
+        with make_app(tmp_path) as redrive_app:
+            redrive_app.handler("job")(noop_handler)
+            yield redrive_app
         return
-    with ledger(request.getfixturevalue("postgres")) as url, application(url) as made:
-        yield made
+    with ledger(request.getfixturevalue("postgres")) as url, application(url) as redrive_app:
+        yield redrive_app
 
 
 @pytest.fixture
 def url(postgres: PostgresServer) -> Iterator[str]:
-    with ledger(postgres) as made:
-        yield made
+    with ledger(postgres) as ledger_url:
+        yield ledger_url
 
 
 def rejections(app: Redrive) -> dict[str, int]:
@@ -66,8 +74,8 @@ def rejections(app: Redrive) -> dict[str, int]:
 
 @pytest.mark.promise("admission-ceilings")
 @pytest.mark.full_except("sqlite")
-def test_a_full_tenant_is_told_when_to_try_again_and_has_room_once_its_work_is_done(app: Redrive) -> None:
-    allow(app, tenant("acme"), 2)
+def test_full_tenant_is_rejected_with_retry_after_until_its_queue_drains(app: Redrive) -> None:
+    set_max_waiting(app, tenant("acme"), 2)
     app.enqueue_many([JobSpec("job", n, n, tenant="acme") for n in range(2)])
     with pytest.raises(TooMuchWaiting) as caught:
         app.enqueue("job", 2, key=2, tenant="acme")
@@ -109,7 +117,7 @@ def test_a_publish_is_refused_for_one_full_destination(app: Redrive) -> None:
     full = app.destinations.add("full", settings).destination_id
     app.destinations.add("other", settings)
     app.publish("order.paid", {"n": 1}, event_id=1)
-    allow(app, Gate(GateKind.DESTINATION, full), 1)
+    set_max_waiting(app, Gate(GateKind.DESTINATION, full), 1)
     with pytest.raises(TooMuchWaiting) as caught:
         app.publish("order.paid", {"n": 2}, event_id=2)
     assert re.search(r"destination full: 1 delivery .*limit 1\b", caught.value.message)
@@ -122,11 +130,11 @@ def test_a_publish_is_refused_for_one_full_destination(app: Redrive) -> None:
 # --- inside the caller's transaction --------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("connection_kind", CONNECTION_KINDS)
 @pytest.mark.full_except("psycopg")
-def test_a_refusal_leaves_the_caller_s_transaction_usable(url: str, way: str) -> None:
+def test_a_refusal_leaves_the_caller_s_transaction_usable(url: str, connection_kind: str) -> None:
     async def main(app: Redrive) -> None:
-        async with calling(url, way) as caller:
+        async with caller_transaction(url, connection_kind) as caller:
             await caller.call(app, "enqueue", "job", 1, key=1)
             with pytest.raises(TooMuchWaiting):
                 await caller.call(app, "enqueue", "job", 2, key=2)
@@ -135,23 +143,23 @@ def test_a_refusal_leaves_the_caller_s_transaction_usable(url: str, way: str) ->
             await caller.execute("INSERT INTO mine VALUES (2)")
             assert not (await caller.call(app, "enqueue", "job", 1, key=1)).created
             await caller.commit()
-        async with calling(url, way) as caller:
+        async with caller_transaction(url, connection_kind) as caller:
             with pytest.raises(TooMuchWaiting):
                 await caller.call(app, "enqueue", "job", 3, key=3)
             await caller.rollback()
 
     with application(url) as app:
-        allow(app, tenant("default"), 1)
-        drive(way, main(app))
+        set_max_waiting(app, tenant("default"), 1)
+        drive(connection_kind, main(app))
         assert (count(url, "mine"), count(url, "redrive.delivery"), count(url, "redrive.identity")) == (2, 1, 1)
         app.enqueue("job", 1, key=1, tenant="other")
         assert rejections(app) == {"too_much_waiting": 3}, "counted although the last one was rolled back"
 
 
 def test_a_refusal_leaves_a_transaction_on_the_ledger_s_file_usable(tmp_path: Path) -> None:
-    with make(tmp_path) as app:
-        app.handler("job")(nothing)
-        allow(app, tenant("default"), 1)
+    with make_app(tmp_path) as app:
+        app.handler("job")(noop_handler)
+        set_max_waiting(app, tenant("default"), 1)
         with closing(sqlite3.connect(tmp_path / "ledger.db")) as conn:
             conn.execute("CREATE TABLE mine (n INTEGER)")
             app.enqueue("job", 1, key=1, connection=conn)
@@ -172,13 +180,13 @@ def test_a_refusal_leaves_a_transaction_on_the_ledger_s_file_usable(tmp_path: Pa
 
 @pytest.fixture
 def shop(database: str) -> Iterator[Ledger]:
-    with opened(database) as made:
-        yield made
+    with open_sql_ledger(database) as sql_ledger:
+        yield sql_ledger
 
 
 @pytest.mark.promise("admission-ceilings")
-def test_sql_is_told_refused_and_when_room_is_expected(shop: Ledger) -> None:
-    allow(shop.app, tenant("acme"), 2)
+def test_sql_enqueue_reports_a_refusal_with_a_retry_delay(shop: Ledger) -> None:
+    set_max_waiting(shop.app, tenant("acme"), 2)
     call = "SELECT decided, room_in FROM redrive.enqueue('job', key => %s, tenant => 'acme')"
     with shop.conn.transaction():
         assert shop.row(call, "1") == ("created", None)
@@ -192,7 +200,7 @@ def test_sql_is_told_refused_and_when_room_is_expected(shop: Ledger) -> None:
 
 
 def test_each_of_many_jobs_is_refused_on_its_own(shop: Ledger) -> None:
-    allow(shop.app, tenant("acme"), 2)
+    set_max_waiting(shop.app, tenant("acme"), 2)
     items = [
         *({"handler": "job", "key": key, "tenant": "acme", "policy": {"max_attempts": key}} for key in (1, 2, 3, 3, 4)),
         {"handler": "job", "key": 3, "tenant": "other"},
@@ -215,23 +223,23 @@ def test_each_of_many_jobs_is_refused_on_its_own(shop: Ledger) -> None:
     assert rejections(shop.app) == {"too_much_waiting": 3}
 
 
-def test_the_same_work_many_times_over_is_refused_at_once(shop: Ledger) -> None:
+def test_duplicate_keys_in_a_refused_batch_are_refused_in_one_pass(shop: Ledger) -> None:
     """Each would be new once the one before it is refused: not one pass over the batch for each of them."""
-    allow(shop.app, tenant("acme"), 1)
+    set_max_waiting(shop.app, tenant("acme"), 1)
     shop.row("SELECT * FROM redrive.enqueue('job', key => '0', tenant => 'acme')")
     items = [{"handler": "job", "key": n % 2 + 1, "tenant": "acme"} for n in range(400)]
-    drawn = "SELECT last_value FROM redrive.delivery_seq"
-    (before,) = shop.row(drawn)
+    last_seq_sql = "SELECT last_value FROM redrive.delivery_seq"
+    (before,) = shop.row(last_seq_sql)
     rows = shop.rows("SELECT decided FROM redrive.enqueue_many(%s)", json.dumps(items))
     assert rows == [("refused",)] * 400
-    (after,) = shop.row(drawn)
+    (after,) = shop.row(last_seq_sql)
     assert after - before <= 800
 
 
-def test_sql_publishes_are_refused_whole(shop: Ledger) -> None:
+def test_sql_publish_refuses_the_whole_event_if_one_destination_is_full(shop: Ledger) -> None:
     subscribe(shop, "a", "*.*")
     full = subscribe(shop, "b", "order.*")
-    allow(shop.app, Gate(GateKind.DESTINATION, full), 1)
+    set_max_waiting(shop.app, Gate(GateKind.DESTINATION, full), 1)
     call = "SELECT decided, cardinality(deliveries), room_in FROM redrive.publish(%s, '1', %s)"
     assert shop.row(call, "order.paid", "1") == ("created", 2, None)
     assert shop.row(call, "order.paid", "2") == ("refused", 0, 5.0)
@@ -245,7 +253,7 @@ def test_sql_publishes_are_refused_whole(shop: Ledger) -> None:
     assert rejections(shop.app) == {"too_much_waiting": 2}
 
 
-def test_a_role_that_may_only_produce_needs_no_more_for_a_ceiling(shop: Ledger, database: str) -> None:
+def test_producer_role_needs_no_extra_grants_for_queue_depth_limits(shop: Ledger, database: str) -> None:
     page = Path(__file__).parents[2] / "docs" / "sql.md"
     grants, _ = (part for part in page.read_text("utf-8").split("```") if part.startswith("sql\nGRANT"))
     role = f"shop_{database.rpartition('/')[2]}"
@@ -254,15 +262,15 @@ def test_a_role_that_may_only_produce_needs_no_more_for_a_ceiling(shop: Ledger, 
     try:
         for statement in grants.removeprefix("sql\n").replace("TO shop", f"TO {role}").strip().rstrip(";").split(";"):
             shop.conn.execute(statement)
-        allow(shop.app, tenant("acme"), 1)
-        allow(shop.app, tenant("flagged"), 1, WhenFull.FLAG)
+        set_max_waiting(shop.app, tenant("acme"), 1)
+        set_max_waiting(shop.app, tenant("flagged"), 1, WhenFull.FLAG)
 
-        def produce(key: str, of: str) -> str:
+        def produce(key: str, tenant_name: str) -> str:
             with shop.conn.transaction():
                 shop.conn.execute(f"SET LOCAL ROLE {role}")
                 with pytest.raises(psycopg.errors.InsufficientPrivilege), shop.conn.transaction():
                     shop.rows("SELECT * FROM redrive.gate")
-                decided: str = shop.row(call, key, of)[0]
+                decided: str = shop.row(call, key, tenant_name)[0]
                 return decided
 
         assert [produce(key, "acme") for key in "121"] == ["created", "refused", "duplicate"]
@@ -280,66 +288,68 @@ def test_a_role_that_may_only_produce_needs_no_more_for_a_ceiling(shop: Ledger, 
 
 
 @pytest.fixture(params=["sqlite", "postgres"])
-def place(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
+def cli_ledger_url(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
     """The URL of a new ledger, in the settings of the working directory."""
     monkeypatch.chdir(tmp_path)
     for name in list(os.environ):
         if name.startswith("REDRIVE_"):
             monkeypatch.delenv(name)
-    made: str = f"sqlite:///{tmp_path / 'l.db'}" if request.param == "sqlite" else request.getfixturevalue("database")
-    monkeypatch.setenv("REDRIVE_LEDGER", made)
+    new_url: str = (
+        f"sqlite:///{tmp_path / 'l.db'}" if request.param == "sqlite" else request.getfixturevalue("database")
+    )
+    monkeypatch.setenv("REDRIVE_LEDGER", new_url)
     ok("init", "-q")
-    return made
+    return new_url
 
 
 @pytest.mark.full_except("sqlite")
-def test_the_command_line_says_when_to_try_again(place: str) -> None:
+def test_cli_reports_queue_depth_rejections_with_a_retry_delay(cli_ledger_url: str) -> None:
     job = ("enqueue", "work", "1", "--allow-unknown", "--default-policy")
-    with Redrive(place) as app:
-        allow(app, tenant("default"), 1)
-        allow(app, tenant("flagged"), 1, WhenFull.FLAG)
+    with Redrive(cli_ledger_url) as app:
+        set_max_waiting(app, tenant("default"), 1)
+        set_max_waiting(app, tenant("flagged"), 1, WhenFull.FLAG)
     ok(*job, "--key", "a")
     full = run(*job, "--key", "b")
     assert full.code == 1
     assert re.fullmatch(r"error: .*tenant default: 1 .*limit 1\b.*\nhint: .*not known.* 5 s\n", full.err)
-    shown = run(*job, "--key", "b", "-o", "json")
-    assert (shown.code, shown.out) == (1, "")
-    assert (shown.error["code"], shown.error["retry_after_s"]) == ("too_much_waiting", 5.0)
+    json_result = run(*job, "--key", "b", "-o", "json")
+    assert (json_result.code, json_result.out) == (1, "")
+    assert (json_result.error["code"], json_result.error["retry_after_s"]) == ("too_much_waiting", 5.0)
     assert "nothing was added" in ok(*job, "--key", "a").out
     ok("destination", "add", "d", "https://example.com/x", "--event-type", "*")
     event = run("publish", "paid", "1", "--event-id", "1", "-o", "json")
     assert (event.code, event.error["param"], event.error["retry_after_s"]) == (1, "tenant", 5.0)
-    told = [ok(*job, "--key", key, "--tenant", "flagged").out.partition(" ")[2].strip() for key in "abb"]
-    assert told[0] == "accepted"
-    assert mentions(told[1], "accepted", "queue depth", "tenant flagged")
-    assert "nothing was added" in told[2]
-    said = " ".join(ok("status").out.split())
-    assert "rejected too_much_waiting 3" in said
-    assert "flagged 1 delivery accepted" in said
+    messages = [ok(*job, "--key", key, "--tenant", "flagged").out.partition(" ")[2].strip() for key in "abb"]
+    assert messages[0] == "accepted"
+    assert mentions(messages[1], "accepted", "queue depth", "tenant flagged")
+    assert "nothing was added" in messages[2]
+    status_text = " ".join(ok("status").out.split())
+    assert "rejected too_much_waiting 3" in status_text
+    assert "flagged 1 delivery accepted" in status_text
 
 
 @pytest.mark.promise("admission-ceilings")
 @pytest.mark.full_except("sqlite")
-def test_a_publish_over_a_ceiling_names_its_destination(place: str) -> None:
+def test_publish_over_the_queue_depth_limit_names_the_destination(cli_ledger_url: str) -> None:
     for name in ("shop", "other"):
         ok("destination", "add", name, "https://example.com/x", "--event-type", "*")
     ok("limit", "set", "--destination", "shop", "--max-waiting", "1", "--when-full", "flag")
     assert ok("publish", "paid", "1", "--event-id", "1", "-o", "json").json["over_ceiling"] == []
     assert mentions(ok("publish", "paid", "1", "--unique").out, "2 deliveries", "queue depth", "destination shop")
-    over = ok("publish", "paid", "1", "--unique", "-o", "json").json
-    assert over["over_ceiling"] == ["destination shop"]
-    histories = [ok("delivery", "timeline", one).out for one in over["deliveries"]]
-    assert sum("limit: destination shop: more than 1" in one for one in histories) == 1
+    publication = ok("publish", "paid", "1", "--unique", "-o", "json").json
+    assert publication["over_ceiling"] == ["destination shop"]
+    histories = [ok("delivery", "timeline", delivery_id).out for delivery_id in publication["deliveries"]]
+    assert sum("limit: destination shop: more than 1" in history for history in histories) == 1
 
 
-def test_a_job_s_own_policy_is_stored_with_the_first_one_that_is_accepted(url: str) -> None:
+def test_per_job_policy_is_stored_only_when_the_job_is_accepted(url: str) -> None:
     """A refused call leaves no policy: whoever sent it must send it along again."""
     with application(url) as app:
-        allow(app, tenant("default"), 1)
+        set_max_waiting(app, tenant("default"), 1)
         app.enqueue("job", 1, key=1)
-        own = Policy(max_attempts=17)
+        policy = Policy(max_attempts=17)
         with pytest.raises(TooMuchWaiting):
-            app.enqueue("job", 2, key=2, policy=own)
-        assert query(url, "SELECT count(*) FROM redrive.policy WHERE version = %s", own.version) == [(0,)]
-        app.enqueue("job", 2, key=2, tenant="other", policy=own)
-        assert query(url, "SELECT count(*) FROM redrive.policy WHERE version = %s", own.version) == [(1,)]
+            app.enqueue("job", 2, key=2, policy=policy)
+        assert query(url, "SELECT count(*) FROM redrive.policy WHERE version = %s", policy.version) == [(0,)]
+        app.enqueue("job", 2, key=2, tenant="other", policy=policy)
+        assert query(url, "SELECT count(*) FROM redrive.policy WHERE version = %s", policy.version) == [(1,)]

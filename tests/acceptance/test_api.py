@@ -16,9 +16,9 @@ import pytest
 from starlette.applications import Starlette
 from starlette.routing import Mount
 from starlette.testclient import TestClient
-from tests.acceptance.api_rig import Desk, Person
+from tests.acceptance.api_rig import ApiRig, ApiUser
 from tests.acceptance.cleanup_rig import AT, POLICY, Shop
-from tests.acceptance.console_rig import BUSY, HOUR, OK, OWN, REFUSED, SECOND, night
+from tests.acceptance.console_rig import BUSY, HOUR, OK, REFUSED, SAME_ORIGIN, SECOND, console_rig
 
 from redrive import Redrive
 from redrive.api import Api
@@ -37,21 +37,21 @@ EVENT = {"event_type": "order.paid", "event_id": "E-1", "payload": {"b": 1, "a":
 
 
 @pytest.fixture
-def desk(tmp_path: Path) -> Iterator[Desk]:
-    with night(tmp_path / "l.db", approve_over=2) as made:
-        made.destination("hooks", "default")
-        yield Desk(made)
+def api_rig(tmp_path: Path) -> Iterator[ApiRig]:
+    with console_rig(tmp_path / "l.db", approve_over=2) as console:
+        console.destination("hooks", "default")
+        yield ApiRig(console)
 
 
 @pytest.mark.promise("api-accepts-once")
-def test_publishing_twice_is_one_event_and_other_contents_are_a_conflict(desk: Desk) -> None:
-    ada = desk.person()
+def test_publish_is_idempotent_and_a_different_payload_conflicts(api_rig: ApiRig) -> None:
+    ada = api_rig.person()
     batch = [EVENT, {**EVENT, "event_id": ["E", 2]}, {**EVENT, "event_id": {"hex": "00ff"}, "payload_base64": "WzFd"}]
     first = ada.post("/events", events=batch)["items"]
-    assert [one["created"] for one in first] == [True, True, True]
-    assert [one["created"] for one in ada.post("/events", events=batch)["items"]] == [False, False, False]
-    carried = ada.get(f"/deliveries/{first[0]['deliveries'][0]}/payload")
-    assert base64.b64decode(carried["payload_base64"]) == b'{"a":1152921504606846976,"b":1}'
+    assert [event["created"] for event in first] == [True, True, True]
+    assert [event["created"] for event in ada.post("/events", events=batch)["items"]] == [False, False, False]
+    payload = ada.get(f"/deliveries/{first[0]['deliveries'][0]}/payload")
+    assert base64.b64decode(payload["payload_base64"]) == b'{"a":1152921504606846976,"b":1}'
     assert base64.b64decode(ada.get(f"/deliveries/{first[2]['deliveries'][0]}/payload")["payload_base64"]) == b"[1]"
     refused = ada.post("/events", 409, events=[{**EVENT, "event_id": "E-9"}, {**EVENT, "payload": "other"}])
     assert (refused["type"], refused["code"], refused["param"]) == ("conflict", "conflict", "event_id")
@@ -59,15 +59,15 @@ def test_publishing_twice_is_one_event_and_other_contents_are_a_conflict(desk: D
 
 
 @pytest.mark.promise("api-accepts-once")
-def test_enqueuing_is_idempotent_by_key_and_says_which_job_is_wrong(desk: Desk) -> None:
-    ada = desk.person()
+def test_enqueue_is_idempotent_by_key_and_errors_name_the_invalid_job(api_rig: ApiRig) -> None:
+    ada = api_rig.person()
     job = {"handler": "mail", "key": 5, "payload": "text", "policy": {"max_attempts": 3, "max_age": "1d"}}
     first = ada.post("/jobs", jobs=[job], allow_unknown=True)["items"][0]
-    again = ada.post("/jobs", jobs=[job, {**job, "key": "5"}], allow_unknown=True)["items"]
-    assert [first["created"], *(one["created"] for one in again)] == [True, False, True]
+    second = ada.post("/jobs", jobs=[job, {**job, "key": "5"}], allow_unknown=True)["items"]
+    assert [first["created"], *(enqueued["created"] for enqueued in second)] == [True, False, True]
     view = ada.get(f"/deliveries/{first['delivery']}")
     assert (view["handler"], view["tenant"], view["max_attempts"], view["key"]) == ("mail", "default", 3, "5")
-    for wrong, code, param in (
+    for overrides, code, param in (
         ({"key": None}, "invalid_input", "jobs[1].key"),
         ({"handler": ""}, "invalid_input", "jobs[1].handler"),
         ({"policy": None}, "invalid_input", "jobs[1].policy"),
@@ -75,110 +75,110 @@ def test_enqueuing_is_idempotent_by_key_and_says_which_job_is_wrong(desk: Desk) 
         ({"priority": 9}, "invalid_input", "jobs[1].priority"),
         ({"nonsense": 1}, "invalid_input", "jobs[1]"),
     ):
-        refused = ada.post("/jobs", 422, jobs=[job, {**job, **wrong}], allow_unknown=True)
+        refused = ada.post("/jobs", 422, jobs=[job, {**job, **overrides}], allow_unknown=True)
         assert (refused["code"], refused["param"]) == (code, param)
     assert ada.post("/jobs", 422, jobs=[job])["code"] == "unknown_handler"
 
 
-def test_pages_follow_each_other_without_a_gap(desk: Desk) -> None:
-    ada = desk.person()
-    ids = desk.night.publish(7, "default")
-    desk.night.work({"hooks": BUSY})
+def test_pagination_returns_every_item_once(api_rig: ApiRig) -> None:
+    ada = api_rig.person()
+    ids = api_rig.night.publish(7, "default")
+    api_rig.night.work({"hooks": BUSY})
     for path, key in (("/deliveries", "id"), ("/dead-letters", "delivery")):
-        seen, after = [], {}
+        listed_ids, after = [], {}
         while True:
             page = ada.get(path, limit=3, destination="hooks", **after)
-            seen += [one[key] for one in page["items"]]
+            listed_ids += [row[key] for row in page["items"]]
             if page["next"] is None:
                 break
             after = {"after": page["next"]}
-        assert seen == ids[::-1], path
+        assert listed_ids == ids[::-1], path
     assert ada.get("/dead-letters/counts", since="1h")["items"][0]["count"] == 7
     assert ada.get("/deliveries", state="delivered")["items"] == []
     assert ada.get("/deliveries", 422, state="gone")["param"] == "state[0]"
     assert ada.get("/deliveries", 422, limit=0)["param"] == "limit"
     assert ada.get("/dead-letters", 422, after="x")["param"] == "after"
-    counted = "AAAAAAAAAAOKX97TOLEv"  # as 0.3.0 told them on the command line: with a number of everybody's
-    assert ada.get("/deliveries", 422, after=counted)["param"] == "after"
+    legacy_cursor = "AAAAAAAAAAOKX97TOLEv"  # as 0.3.0 told them on the command line: with a number of everybody's
+    assert ada.get("/deliveries", 422, after=legacy_cursor)["param"] == "after"
 
 
 @pytest.mark.promise("api-recovery")
-def test_dead_work_comes_back_when_a_second_person_has_approved(desk: Desk) -> None:
+def test_replay_runs_after_a_second_user_approves(api_rig: ApiRig) -> None:
     ada, ben, eve = (
-        desk.person("ada", Role.OPERATOR),
-        desk.person("ben", Role.APPROVER),
-        desk.person("eve", Role.VIEWER),
+        api_rig.person("ada", Role.OPERATOR),
+        api_rig.person("ben", Role.APPROVER),
+        api_rig.person("eve", Role.VIEWER),
     )
-    ids = desk.night.publish(3, "default")
-    desk.night.work({"hooks": BUSY})
+    ids = api_rig.night.publish(3, "default")
+    api_rig.night.work({"hooks": BUSY})
     assert eve.post("/redrives/preview", destination="hooks")["selected"] == 3
     assert "selection" in ada.post("/redrives", 422, reason="mended")["message"]
     assert ada.post("/redrives/halt", reason="wrong secret") == {"halted": []}
-    made = ada.post("/redrives", destination="hooks", reason="mended", rate="10/s", canary=0)
-    plan = f"/redrives/{made['id']}"
-    assert (made["awaits_approval"], made["rate"], made["to_go"]) == (True, "10/s", 3)
+    created = ada.post("/redrives", destination="hooks", reason="mended", rate="10/s", canary=0)
+    plan = f"/redrives/{created['id']}"
+    assert (created["awaits_approval"], created["rate"], created["to_go"]) == (True, "10/s", 3)
     assert ada.post(f"{plan}/start", 409)["code"] == "conflict"
     assert "approver" in ada.post(f"{plan}/approve", 403, reason="fine")["hint"]
-    assert ben.post(f"{plan}/approve", reason="fine", digest=made["digest"])["approver"] == "ben"
+    assert ben.post(f"{plan}/approve", reason="fine", digest=created["digest"])["approver"] == "ben"
     ada.post(f"{plan}/start")
     assert ada.post(f"{plan}/halt", reason="wait")["state"] == "halted"
     assert ada.post(f"{plan}/resume", 409, reason="go", rate="1000/s")["param"] == "rate"
     ada.post(f"{plan}/resume", reason="go", rate="5/s")
-    desk.night.release(OK)
-    done = eve.get(plan)
-    assert (done["state"], done["delivered"], done["pace"]) == ("done", 3, "5/s")
-    assert eve.get("/redrives")["items"] == [done]
+    api_rig.night.release(OK)
+    finished_replay = eve.get(plan)
+    assert (finished_replay["state"], finished_replay["delivered"], finished_replay["pace"]) == ("done", 3, "5/s")
+    assert eve.get("/redrives")["items"] == [finished_replay]
     assert eve.get(f"{plan}/reasons")["items"] == []
     items = eve.get(f"{plan}/items", limit=2)
     assert len(eve.get(f"{plan}/items", after=items["next"])["items"]) == 1
     assert eve.get(f"{plan}/items", 422, after="x")["param"] == "after"
     kinds = [entry["kind"] for entry in eve.get(f"/deliveries/{ids[0]}/timeline")["items"]]
     assert kinds.index("dead_letter") < kinds.index("generation")
-    assert {entry["source"] for entry in _audit(desk)} == {"api", None}
+    assert {entry["source"] for entry in _audit(api_rig)} == {"api", None}
 
 
 @pytest.mark.promise("api-recovery")
-def test_who_names_no_dead_letter_does_not_mean_all_of_a_tenants(desk: Desk) -> None:
-    desk.night.publish(2, "default")
-    desk.night.work({"hooks": BUSY})
-    own, reason = desk.person("own", Role.OPERATOR, ["default"]), {"reason": "x"}
-    for path, more in {
+def test_empty_selection_is_rejected_for_a_tenant_token(api_rig: ApiRig) -> None:
+    api_rig.night.publish(2, "default")
+    api_rig.night.work({"hooks": BUSY})
+    operator, reason = api_rig.person("own", Role.OPERATOR, ["default"]), {"reason": "x"}
+    for path, body in {
         "/redrives/preview": {},
         "/redrives": {**reason, "start": True},
         "/dead-letters/discard/preview": {},
         "/dead-letters/discard": reason,
     }.items():
-        assert own.post(path, 422, deliveries=[], **more)["param"] == "deliveries", path
-        for nothing in ({}, {"tenant": None}):
-            assert "selection" in own.post(path, 422, **nothing, **more)["message"], path
-    assert own.post("/redrives/preview", tenant="default")["selected"] == 2, "whoever says so means it"
+        assert operator.post(path, 422, deliveries=[], **body)["param"] == "deliveries", path
+        for empty_filter in ({}, {"tenant": None}):
+            assert "selection" in operator.post(path, 422, **empty_filter, **body)["message"], path
+    assert operator.post("/redrives/preview", tenant="default")["selected"] == 2, "whoever says so means it"
 
 
-def _audit(desk: Desk) -> list[dict[str, object]]:
+def _audit(desk: ApiRig) -> list[dict[str, object]]:
     return [entry.as_dict() for entry in desk.night.app.audit.export()]
 
 
-def test_dead_letters_are_corrected_or_closed(desk: Desk) -> None:
-    ada = desk.person()
-    ids = desk.night.publish(2, "default")
-    desk.night.work({"hooks": REFUSED})
-    made = ada.post(f"/deliveries/{ids[0]}/correct", payload={"n": 2}, reason="a typo")["delivery"]
-    assert ada.get(f"/deliveries/{made}")["disposition"] == "waiting"
+def test_dead_letters_are_corrected_or_discarded(api_rig: ApiRig) -> None:
+    ada = api_rig.person()
+    ids = api_rig.night.publish(2, "default")
+    api_rig.night.work({"hooks": REFUSED})
+    correction_id = ada.post(f"/deliveries/{ids[0]}/correct", payload={"n": 2}, reason="a typo")["delivery"]
+    assert ada.get(f"/deliveries/{correction_id}")["disposition"] == "waiting"
     assert ada.post("/dead-letters/discard", deliveries=ids[1:], reason="too old") == {"closed": 1}
     assert ada.get("/dead-letters/counts")["items"] == []
-    assert ada.post(f"/deliveries/{made}/hold", reason="look")["hold"] == "operator"
-    assert ada.post(f"/deliveries/{made}/release", reason="fine")["hold"] is None
-    assert ada.post(f"/deliveries/{made}/cancel", reason="no") == {"cancelled": True}
-    assert ada.get(f"/deliveries/{made}/attempts")["items"] == []
+    assert ada.post(f"/deliveries/{correction_id}/hold", reason="look")["hold"] == "operator"
+    assert ada.post(f"/deliveries/{correction_id}/release", reason="fine")["hold"] is None
+    assert ada.post(f"/deliveries/{correction_id}/cancel", reason="no") == {"cancelled": True}
+    assert ada.get(f"/deliveries/{correction_id}/attempts")["items"] == []
 
 
 @pytest.mark.promise("api-errors")
-def test_what_is_wrong_with_a_request_is_said_in_one_shape(desk: Desk) -> None:
-    ada, nobody = desk.person(), Person(desk.api, None)
+def test_request_errors_share_one_response_format(api_rig: ApiRig) -> None:
+    ada, anonymous = api_rig.person(), ApiUser(api_rig.api, None)
     json = {"content-type": "application/json"}
-    tries = [
-        (nobody, "GET", "/deliveries", {}, 401, "unauthenticated"),
-        (Person(desk.api, "redrive_x"), "GET", "/deliveries", {}, 401, "unauthenticated"),
+    cases = [
+        (anonymous, "GET", "/deliveries", {}, 401, "unauthenticated"),
+        (ApiUser(api_rig.api, "redrive_x"), "GET", "/deliveries", {}, 401, "unauthenticated"),
         (ada, "GET", "/nothing", {}, 404, "not_found"),
         (ada, "GET", "/deliveries/dlv_00000000000000000000000000", {}, 404, "not_found"),
         (ada, "GET", "/deliveries/x", {}, 422, "invalid_input"),
@@ -191,48 +191,48 @@ def test_what_is_wrong_with_a_request_is_said_in_one_shape(desk: Desk) -> None:
         (ada, "POST", "/events", {"json": {"events": []}}, 422, "invalid_input"),
         (ada, "POST", "/events", {"json": {"events": [EVENT] * 501}}, 422, "invalid_input"),
     ]
-    for person, method, path, how, status, code in tries:
-        answer = person.ask(method, path, **how)
-        error = answer.json()["error"]
-        assert (answer.status_code, error["code"]) == (status, code), (path, how, error)
-        assert nobody.send("GET", error["doc_url"]).json()["status"] == status
-    assert nobody.ask("GET", "/deliveries").headers["www-authenticate"] == "Bearer"
+    for person, method, path, options, status, code in cases:
+        response = person.ask(method, path, **options)
+        error = response.json()["error"]
+        assert (response.status_code, error["code"]) == (status, code), (path, options, error)
+        assert anonymous.send("GET", error["doc_url"]).json()["status"] == status
+    assert anonymous.ask("GET", "/deliveries").headers["www-authenticate"] == "Bearer"
     assert ada.ask("DELETE", "/deliveries").headers["allow"] == "GET"
 
 
 @pytest.mark.promise("files-as-people-save-them")
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_body_that_windows_saved_is_read(desk: Desk, encoding: str) -> None:
+def test_body_with_a_byte_order_mark_is_accepted(api_rig: ApiRig, encoding: str) -> None:
     body = json.dumps({"events": [{**EVENT, "payload": {"order": "Ä"}}]}, ensure_ascii=False).encode(encoding)
-    answer = desk.person().ask("POST", "/events", content=body, headers={"content-type": "application/json"})
-    assert answer.status_code == 200, answer.text
+    response = api_rig.person().ask("POST", "/events", content=body, headers={"content-type": "application/json"})
+    assert response.status_code == 200, response.text
 
 
 @pytest.mark.promise("api-limits")
-def test_large_bodies_and_hasty_callers_are_refused(desk: Desk) -> None:
-    small = Desk(desk.night, rate="2/min", most_bytes=1000)
+def test_oversized_bodies_and_excess_requests_are_rejected(api_rig: ApiRig) -> None:
+    small = ApiRig(api_rig.night, rate="2/min", most_bytes=1000)
     ada, ben = small.person(), small.person("ben")
     assert ada.post("/events", 413, events=[{**EVENT, "payload": "x" * 1000}])["code"] == "payload_too_large"
-    answer = ada.ask("GET", "/deliveries")
-    assert (answer.status_code, answer.json()["error"]["code"]) == (429, "too_many_requests")
-    assert 25 <= int(answer.headers["retry-after"]) <= 31
+    response = ada.ask("GET", "/deliveries")
+    assert (response.status_code, response.json()["error"]["code"]) == (429, "too_many_requests")
+    assert 25 <= int(response.headers["retry-after"]) <= 31
     ben.get("/deliveries")
-    hasty = Desk(desk.night, rate="60/s").person("eve", Role.VIEWER)
-    hasty.post("/events", 403, events=[EVENT])
-    hasty.post("/events", 403, events=[EVENT])
-    assert hasty.ask("GET", "/deliveries").status_code == 429, "refusals fill the audit, and count for more"
+    viewer = ApiRig(api_rig.night, rate="60/s").person("eve", Role.VIEWER)
+    viewer.post("/events", 403, events=[EVENT])
+    viewer.post("/events", 403, events=[EVENT])
+    assert viewer.ask("GET", "/deliveries").status_code == 429, "refusals fill the audit, and count for more"
 
 
 @pytest.mark.promise("api-etag")
-def test_a_destination_is_changed_only_as_it_was_looked_at(desk: Desk) -> None:
-    ada = desk.person()
+def test_destination_update_rejects_a_stale_etag(api_rig: ApiRig) -> None:
+    ada = api_rig.person()
     settings = {"url": "https://example.com/token", "secrets": [{"ref": "env:S"}]}
-    made = ada.post("/destinations", name="books", settings=settings)
-    path = f"/destinations/{made['destination_id']}"
-    assert "token" not in str(made)
-    answer = ada.ask("GET", path)
-    assert answer.json() == made
-    etag = answer.headers["etag"]
+    created = ada.post("/destinations", name="books", settings=settings)
+    path = f"/destinations/{created['destination_id']}"
+    assert "token" not in str(created)
+    response = ada.ask("GET", path)
+    assert response.json() == created
+    etag = response.headers["etag"]
 
     def change(etag: str | None, **settings: Any) -> Any:
         headers = {} if etag is None else {"if-match": etag}
@@ -240,22 +240,22 @@ def test_a_destination_is_changed_only_as_it_was_looked_at(desk: Desk) -> None:
 
     changed = change(etag, policy={"max_attempts": 7, "max_age": "3d"}, event_types=["order.*"])
     assert (changed.json()["policy"]["max_attempts"], changed.json()["policy"]["max_age"]) == (7, 3 * 24 * HOUR)
-    assert (changed.json()["secrets"], changed.json()["event_types"]) == (made["secrets"], ["order.*"])
-    late = change(etag, event_types=None)
-    assert (late.status_code, late.json()["error"]["code"]) == (412, "changed")
+    assert (changed.json()["secrets"], changed.json()["event_types"]) == (created["secrets"], ["order.*"])
+    stale = change(etag, event_types=None)
+    assert (stale.status_code, stale.json()["error"]["code"]) == (412, "changed")
     assert change(f'"x", {changed.headers["etag"]}', event_types=None).json()["event_types"] == ["*"]
     assert change(None, url=None).status_code == 422
     assert change(None, url="http://127.0.0.1/").json()["error"]["code"] == "forbidden_address"
     rotated = ada.post(f"{path}/rotate-secret", secret="env:NEW", overlap="2h")
-    assert [one["ref"] for one in rotated["secrets"]] == ["env:NEW", "env:S"]
+    assert [secret["ref"] for secret in rotated["secrets"]] == ["env:NEW", "env:S"]
     assert ada.post(f"{path}/disable", reason="moved") == {"enabled": False, "deliveries": 0}
     assert ada.post(f"{path}/enable") == {"enabled": True, "deliveries": 0}
-    assert [one["name"] for one in ada.get("/destinations")["items"]] == ["books", "hooks"]
+    assert [destination["name"] for destination in ada.get("/destinations")["items"]] == ["books", "hooks"]
 
 
 @pytest.mark.promise("api-etag")
-def test_a_schema_is_replaced_only_as_it_was_looked_at(desk: Desk) -> None:
-    ada = desk.person()
+def test_schema_update_rejects_a_stale_etag(api_rig: ApiRig) -> None:
+    ada = api_rig.person()
 
     def put(schema: Any, etag: str | None, path: str = "/schemas") -> Any:
         body = {"event_type": "order.paid"} | ({} if schema is None else {"schema": schema})
@@ -265,87 +265,89 @@ def test_a_schema_is_replaced_only_as_it_was_looked_at(desk: Desk) -> None:
     first = put({"type": "object"}, None).json()
     assert ada.get("/schemas")["items"] == [first]
     second = put({"type": "object", "required": ["order"]}, first["etag"]).json()
-    late = put({"type": "array"}, first["etag"])
-    assert (late.status_code, late.json()["error"]["code"]) == (412, "changed")
+    stale = put({"type": "array"}, first["etag"])
+    assert (stale.status_code, stale.json()["error"]["code"]) == (412, "changed")
     assert put(None, first["etag"], "/schemas/remove").status_code == 412
     assert ada.get("/schemas")["items"] == [second]
     assert put(None, second["etag"], "/schemas/remove").status_code == 200
 
 
 @pytest.mark.promise("api-etag")
-def test_a_limit_is_changed_only_as_it_was_looked_at(desk: Desk) -> None:
-    ada, gate = desk.person(), {"kind": "destination", "name": "hooks"}
+def test_limit_update_rejects_a_stale_etag(api_rig: ApiRig) -> None:
+    ada, gate = api_rig.person(), {"kind": "destination", "name": "hooks"}
 
     def put(etag: str | None, path: str = "/limits", **limit: Any) -> Any:
         return ada.ask("POST", path, json={"gate": gate, **limit}, headers={} if etag is None else {"if-match": etag})
 
     assert put('"x"', rate="5/s").status_code == 412, "there is none"
     first = put(None, rate="5/s").json()
-    assert [one["etag"] for one in ada.get("/limits")["items"]] == [first["etag"]]
+    assert [row["etag"] for row in ada.get("/limits")["items"]] == [first["etag"]]
     second = put(first["etag"], concurrency=3).json()
-    late = put(first["etag"], concurrency=9)
-    assert (late.status_code, late.json()["error"]["code"]) == (412, "changed")
+    stale = put(first["etag"], concurrency=9)
+    assert (stale.status_code, stale.json()["error"]["code"]) == (412, "changed")
     assert put(first["etag"], "/limits/clear").status_code == 412
     assert ada.get("/limits")["items"][0]["concurrency"] == 3
     with pytest.raises(Conflict, match="changed"):  # who was quicker than the look before
-        desk.night.app.limits.set(Gate(GateKind.DESTINATION, desk.night.ids["hooks"]), seen=Limit(), concurrency=9)
+        api_rig.night.app.limits.set(
+            Gate(GateKind.DESTINATION, api_rig.night.ids["hooks"]), seen=Limit(), concurrency=9
+        )
     assert put(second["etag"], "/limits/clear").status_code == 200
-    desk.night.app.limits.set(Gate(GateKind.DESTINATION, "hooks"), rate="5/s")  # what handlers call one of their own
-    (theirs,) = ada.get("/limits")["items"]
+    api_rig.night.app.limits.set(Gate(GateKind.DESTINATION, "hooks"), rate="5/s")  # what handlers call one of their own
+    (label_limit,) = ada.get("/limits")["items"]
     assert put(second["etag"], "/limits/clear").status_code == 412
-    assert put(theirs["etag"], "/limits/clear").status_code == 200
-    assert put(theirs["etag"], "/limits/clear").status_code == 404
+    assert put(label_limit["etag"], "/limits/clear").status_code == 200
+    assert put(label_limit["etag"], "/limits/clear").status_code == 404
 
 
 @pytest.mark.promise("api-etag")
-def test_who_has_to_approve_is_changed_only_as_it_was_looked_at(desk: Desk) -> None:
-    ada = desk.person()
+def test_approval_rule_update_rejects_a_stale_etag(api_rig: ApiRig) -> None:
+    ada = api_rig.person()
 
-    def put(over: str, etag: str) -> Any:
-        body = {"approve_over": over, "reason": "careful"}
+    def put(threshold: str, etag: str) -> Any:
+        body = {"approve_over": threshold, "reason": "careful"}
         return ada.ask("POST", "/redrives/rules", json=body, headers={"if-match": etag})
 
     first = ada.ask("GET", "/redrives/rules").headers["etag"]
     second = put("500", first)
-    late = put("600", first)
-    assert (late.status_code, late.json()["error"]["code"]) == (412, "changed")
+    stale = put("600", first)
+    assert (stale.status_code, stale.json()["error"]["code"]) == (412, "changed")
     assert ada.get("/redrives/rules")["approve_over"] == 500
     with pytest.raises(Conflict, match="changed"):  # who was quicker than the look before
-        desk.night.app.plans.set_approval_threshold(9, reason="careful", seen=RecoveryRules(approve_over=2))
+        api_rig.night.app.plans.set_approval_threshold(9, reason="careful", seen=RecoveryRules(approve_over=2))
     assert put("never", second.headers["etag"]).json()["approve_over"] is None
 
 
-def test_every_list_goes_on_where_the_page_before_has_ended(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_every_list_resumes_from_its_cursor(api_rig: ApiRig, monkeypatch: pytest.MonkeyPatch) -> None:
     """Also where what stood at its end is gone by then."""
-    made = desk.night
+    console = api_rig.night
     for name in ("a", "b", "c"):
-        made.destination(name, f"tenant {name}")
-        made.app.destinations.set_schema(f"order.{name}", {"type": "object"})
-        made.app.limits.set(Gate(GateKind.TENANT, name), concurrency=3)
-        made.app.operations.pausing.pause(Gate(GateKind.TENANT, name), reason="moving")
-        made.desk.pass_time(SECOND)
-        made.desk.change(
+        console.destination(name, f"tenant {name}")
+        console.app.destinations.set_schema(f"order.{name}", {"type": "object"})
+        console.app.limits.set(Gate(GateKind.TENANT, name), concurrency=3)
+        console.app.operations.pausing.pause(Gate(GateKind.TENANT, name), reason="moving")
+        console.desk.pass_time(SECOND)
+        console.desk.change(
             "INSERT INTO @worker (name, host, pid, version, routes, started_at, seen_at)"
             " SELECT ?, host, pid, version, routes, ?, seen_at FROM @worker LIMIT 1",
             name,
-            made.desk.now,
+            console.desk.now,
         )
-    ada = desk.person()
+    ada = api_rig.person()
     for path in ("/destinations", "/schemas", "/limits", "/pauses", "/workers"):
-        whole = ada.get(path)["items"]
-        assert len(whole) >= 3, path
-        assert [*chain(*ada.pages(path, 1))] == whole, path
+        all_items = ada.get(path)["items"]
+        assert len(all_items) >= 3, path
+        assert [*chain(*ada.pages(path, 1))] == all_items, path
     first = ada.get("/limits", limit=2)
-    made.app.limits.clear(Gate(GateKind.TENANT, "b"))
-    made.app.operations.pausing.resume(Gate(GateKind.TENANT, "b"), reason="there")
-    assert [one["name"] for one in ada.get("/limits", after=first["next"])["items"]] == ["c"]
+    console.app.limits.clear(Gate(GateKind.TENANT, "b"))
+    console.app.operations.pausing.resume(Gate(GateKind.TENANT, "b"), reason="there")
+    assert [limit["name"] for limit in ada.get("/limits", after=first["next"])["items"]] == ["c"]
 
 
 @pytest.mark.promise("api-references")
-def test_only_an_admin_of_all_tenants_names_files_and_variables_of_the_server(desk: Desk) -> None:
-    root, own = desk.person("root"), desk.person("own", Role.ADMIN, ["default"])
+def test_only_a_global_admin_can_reference_server_secrets(api_rig: ApiRig) -> None:
+    root, tenant_admin = api_rig.person("root"), api_rig.person("own", Role.ADMIN, ["default"])
     settings = {"url": "https://example.com/a", "headers": [["X-Key", "env:HOME"]]}
-    for person in (own, desk.person("ops", Role.OPERATOR)):
+    for person in (tenant_admin, api_rig.person("ops", Role.OPERATOR)):
         refused = person.post("/destinations", 403, name="spy", settings=settings)
         assert refused["param"] == "settings.headers"
         signed = {"url": "https://example.com/a", "secrets": [{"ref": "env:S"}]}
@@ -353,31 +355,31 @@ def test_only_an_admin_of_all_tenants_names_files_and_variables_of_the_server(de
         shared = {"url": "https://example.com/a", "credential_scope": "vendor"}  # it could ask all of them to wait
         assert person.post("/destinations", 403, name="spy", settings=shared)["param"] == "settings.credential_scope"
     path = f"/destinations/{root.post('/destinations', name='books', settings=settings)['destination_id']}"
-    assert own.ask("PATCH", path, json={"settings": {"url": "https://example.org/"}}).status_code == 403
-    assert own.ask("PATCH", path, json={"settings": {"event_types": ["a.b"]}}).status_code == 200
-    assert own.post("/destinations", name="plain", settings={"url": "https://example.com/b"})["enabled"]
+    assert tenant_admin.ask("PATCH", path, json={"settings": {"url": "https://example.org/"}}).status_code == 403
+    assert tenant_admin.ask("PATCH", path, json={"settings": {"event_types": ["a.b"]}}).status_code == 200
+    assert tenant_admin.post("/destinations", name="plain", settings={"url": "https://example.com/b"})["enabled"]
 
 
-def test_a_destination_is_tested_with_a_real_request(desk: Desk, tmp_path: Path) -> None:
-    ada = desk.person()
+def test_a_destination_is_tested_with_a_real_request(api_rig: ApiRig, tmp_path: Path) -> None:
+    ada = api_rig.person()
     with Receiver(tmp_path) as receiver:
         port = urlsplit(receiver.url("/")).port or 0
-        desk.night.app.address_policy = AddressPolicy(
+        api_rig.night.app.address_policy = AddressPolicy(
             (ip_network("127.0.0.0/8"),), frozenset({443, port}), allow_http=True
         )
         settings = {"url": receiver.url("/hooks"), "allow_http": True}
-        made = ada.post("/destinations", name="local", settings=settings)
-        tried = ada.post(f"/destinations/{made['destination_id']}/test")
-        assert (tried["delivered"], tried["status"]) == (True, 200)
+        created = ada.post("/destinations", name="local", settings=settings)
+        test_result = ada.post(f"/destinations/{created['destination_id']}/test")
+        assert (test_result["delivered"], test_result["status"]) == (True, 200)
         assert len(receiver.requests()) == 1
 
 
 @pytest.mark.promise("api-operates")
-def test_pauses_and_limits_hold_and_are_lifted(desk: Desk) -> None:
-    ada = desk.person()
+def test_pauses_and_limits_can_be_set_and_cleared(api_rig: ApiRig) -> None:
+    ada = api_rig.person()
     gate = {"kind": "destination", "name": "hooks"}
     paused = ada.post("/pauses", gate=gate, reason="moving", lasts="2h", age="stop")
-    assert (paused["age"], paused["name"]) == ("stop", desk.night.ids["hooks"])
+    assert (paused["age"], paused["name"]) == ("stop", api_rig.night.ids["hooks"])
     assert ada.get("/pauses")["items"] == [paused]
     assert ada.get("/pauses", tenant="default")["items"] == [paused]
     assert ada.get("/pauses", tenant="acme")["items"] == []
@@ -390,19 +392,19 @@ def test_pauses_and_limits_hold_and_are_lifted(desk: Desk) -> None:
     assert (limit["rate"], limit["concurrency"]) == ("5/s", 3)
     assert ada.post("/limits", gate=gate, without=["rate"])["rate"] is None
     assert len(ada.get("/limits")["items"]) == 1
-    assert ada.post("/limits/clear", gate=gate)["name"] == desk.night.ids["hooks"]
+    assert ada.post("/limits/clear", gate=gate)["name"] == api_rig.night.ids["hooks"]
     assert ada.post("/limits/unblock", 404, gate=gate, reason="x")["code"] == "not_found"
 
 
 @pytest.mark.promise("api-operates")
-def test_the_fleet_is_looked_at(desk: Desk) -> None:
-    ada = desk.person()
-    ids = desk.night.publish(2, "default")
+def test_monitoring_routes_report_deliveries_and_workers(api_rig: ApiRig) -> None:
+    ada = api_rig.person()
+    ids = api_rig.night.publish(2, "default")
     assert ada.get("/status")["dispositions"]["waiting"] == {"count": 2, "more": False}
     assert ada.get("/status/due")["due"]["count"] == 2
-    desk.night.work(BUSY)
-    found = ada.get("/overview", lately="3h")
-    assert (found["cause"], found["destinations"][0]["does"], found["destinations"][0]["dead"]) == (
+    api_rig.night.work(BUSY)
+    overview = ada.get("/overview", lately="3h")
+    assert (overview["cause"], overview["destinations"][0]["does"], overview["destinations"][0]["dead"]) == (
         "failing",
         "fails",
         2,
@@ -418,11 +420,11 @@ def test_the_fleet_is_looked_at(desk: Desk) -> None:
 
 
 @pytest.mark.promise("api-operates")
-def test_schedules_are_run_paused_and_made_up_for(desk: Desk) -> None:
-    @desk.night.app.schedule("report", cron="0 * * * *")
+def test_schedules_can_be_run_paused_and_backfilled(api_rig: ApiRig) -> None:
+    @api_rig.night.app.schedule("report", cron="0 * * * *")
     def report(context: object, payload: object) -> None: ...
 
-    ada = desk.person()
+    ada = api_rig.person()
     assert ada.get("/schedules")["items"][0]["name"] == "report"
     due = "2026-12-01T02:00:00Z"
     assert ada.post("/schedules/report/run", at=due)["decision"] == "requested"
@@ -445,43 +447,46 @@ def test_a_sweep_is_planned_run_and_read_page_by_page(tmp_path: Path) -> None:
     with Redrive(shop.url, cleanup=tomllib.loads(POLICY)["cleanup"]) as app:
         app.init()
         app.sweeps.install()
-        ada = Person(Api(app), app.tokens.create("ada", Role.ADMIN)[0])
+        ada = ApiUser(Api(app), app.tokens.create("ada", Role.ADMIN)[0])
 
         planned = ada.pages("/sweeps/preview", 2, policy="notes", at=AT)
-        assert [[one["tenant"] for one in page] for page in planned] == [tenants[:2], tenants[2:4], tenants[4:]]
+        assert [[row["tenant"] for row in page] for page in planned] == [tenants[:2], tenants[2:4], tenants[4:]]
         sweep = ada.post("/sweeps", policy="notes", at=AT)["id"]
         app.run(burst=True)
         assert shop.notes() == {held}
-        done = [one for page in ada.pages(f"/sweeps/{sweep}/tenants", 2) for one in page]
-        assert [(one["tenant"], one["deleted"], one["held"]) for one in done] == [
+        results = [row for page in ada.pages(f"/sweeps/{sweep}/tenants", 2) for row in page]
+        assert [(row["tenant"], row["deleted"], row["held"]) for row in results] == [
             (tenant, 1, 1) if tenant == "t3" else (tenant, 2, 0) for tenant in tenants
         ]
         assert ada.get(f"/sweeps/{sweep}/tenants", 404, after="nobody")["param"] == "after"
         assert (ada.get(f"/sweeps/{sweep}")["deleted"], ada.get(f"/sweeps/{sweep}/proof")["problems"]) == (9, [])
         assert ada.get("/sweeps")["items"][0]["id"] == sweep
-        told = json.dumps({"rules": "delivered=30d", "delivered": 1, "no_op": 0, "cancelled": 0, "dead": 0})
+        details = json.dumps({"rules": "delivered=30d", "delivered": 1, "no_op": 0, "cancelled": 0, "dead": 0})
         for late_us in (0, SECOND):  # runs of the ledger's own retention
             app.ledger.transact_sync(
-                lambda tx, now, at=late_us: append_audit(tx, now + at, "x", PURGED, "ledger", None, None, told), "purge"
+                lambda tx, now, at=late_us: append_audit(tx, now + at, "x", PURGED, "ledger", None, None, details),
+                "purge",
             )
-        others = [ada.post("/sweeps", policy="notes", at=at)["id"] for at in ("2026-08-19T02:00Z", "2026-08-20T02:00Z")]
+        older_sweeps = [
+            ada.post("/sweeps", policy="notes", at=at)["id"] for at in ("2026-08-19T02:00Z", "2026-08-20T02:00Z")
+        ]
         listed = ada.get("/sweeps")["items"]
-        assert [one["id"] for one in listed[2:]] == [sweep, *reversed(others)]
+        assert [row["id"] for row in listed[2:]] == [sweep, *reversed(older_sweeps)]
         assert [*chain(*ada.pages("/sweeps", 1))] == [*chain(*ada.pages("/sweeps", 2))] == listed
         assert ada.get("/sweeps", 422, after="nonsense")["param"] == "after"
-        browser = TestClient(Console(app), headers=OWN)
+        browser = TestClient(Console(app), headers=SAME_ORIGIN)
         browser.post("/sign-in", data={"token": app.tokens.create("ben", Role.VIEWER)[0]})
         assert sweep in browser.get("/sweeps").text
         assert "Done: 9 rows" in browser.get(f"/sweeps/{sweep}").text
     shop.engine.dispose()
 
 
-def test_it_stands_beside_the_console_and_under_any_path(desk: Desk) -> None:
-    both = beside(desk.api, Console(desk.night.app))
-    mounted = TestClient(Starlette(routes=[Mount("/redrive", both)]))
-    described = mounted.get("/redrive/api/v1/openapi.json").json()
-    assert described["servers"] == [{"url": "/redrive/api/v1"}]
+def test_api_mounts_with_the_console_under_a_path_prefix(api_rig: ApiRig) -> None:
+    combined = beside(api_rig.api, Console(api_rig.night.app))
+    mounted = TestClient(Starlette(routes=[Mount("/redrive", combined)]))
+    spec = mounted.get("/redrive/api/v1/openapi.json").json()
+    assert spec["servers"] == [{"url": "/redrive/api/v1"}]
     refused = mounted.get("/redrive/api/v1/status").json()["error"]
     assert mounted.get(refused["doc_url"]).json()["status"] == 401
     assert "Sign in" in mounted.get("/redrive/").text
-    assert TestClient(both).get("/api/v1/nothing").json()["error"]["code"] == "not_found"
+    assert TestClient(combined).get("/api/v1/nothing").json()["error"]["code"] == "not_found"

@@ -11,8 +11,8 @@ import pytest
 from fastapi import FastAPI
 from starlette.requests import Request
 from starlette.testclient import TestClient
-from tests.acceptance.api_rig import Desk, Person
-from tests.acceptance.console_rig import BUSY, HOUR, INVALID, OK, night
+from tests.acceptance.api_rig import ApiRig, ApiUser
+from tests.acceptance.console_rig import BUSY, HOUR, INVALID, OK, console_rig
 from tests.acceptance.test_console import link
 from tests.contract.reads_support import START
 from tests.wording import mentions
@@ -54,23 +54,23 @@ VALUES: Final[Mapping[str, Any]] = {
 
 
 @pytest.fixture
-def desk(tmp_path: Path) -> Iterator[Desk]:
-    with night(tmp_path / "l.db") as made:
-        yield Desk(made, rate="100000/s")
+def access_rig(tmp_path: Path) -> Iterator[ApiRig]:
+    with console_rig(tmp_path / "l.db") as console:
+        yield ApiRig(console, rate="100000/s")
 
 
-def ask(person: Person, row: ApiRoute, values: Mapping[str, Any]) -> Any:
+def call_route(user: ApiUser, route: ApiRoute, values: Mapping[str, Any]) -> Any:
     """Use a route with these values, and with ones of the table for whatever else it needs."""
-    path, given = row.path, {}
-    for name in row.fields.shapes:
-        if name in row.in_path:
+    path, arguments = route.path, {}
+    for name in route.fields.shapes:
+        if name in route.in_path:
             path = path.replace(f"{{{name}}}", values.get(name) or f"{IDS.get(name, name)}_{MISSING}")
         elif name in values:
-            given[name] = values[name]
-        elif name in row.fields.required:
-            assert name in VALUES, f"this test needs a value for {name!r}, which {row.name} wants"
-            given[name] = VALUES[name]
-    return person.ask(row.method, path, **({"params": given} if row.method == "GET" else {"json": given}))
+            arguments[name] = values[name]
+        elif name in route.fields.required:
+            assert name in VALUES, f"this test needs a value for {name!r}, which {route.name} wants"
+            arguments[name] = VALUES[name]
+    return user.ask(route.method, path, **({"params": arguments} if route.method == "GET" else {"json": arguments}))
 
 
 LIMITS: Final[Mapping[str, Mapping[str, list[str]]]] = {
@@ -81,251 +81,292 @@ LIMITS: Final[Mapping[str, Mapping[str, list[str]]]] = {
 """What somebody's token is for."""
 
 
-def is_open(row: ApiRoute, by: str) -> bool:
+def allows_restricted_token(route: ApiRoute, restriction: str) -> bool:
     """Whether a route is for those, too, who may see some tenants or event types only."""
-    return {"all": True, "tenant": row.of_tenants, "event type": row.of_events}[by]
+    return {"all": True, "tenant": route.of_tenants, "event type": route.of_events}[restriction]
 
 
 @pytest.mark.promise("api-access", "api-event-types")
-def test_every_route_takes_its_role_and_keeps_others_out(desk: Desk) -> None:
-    wrong = []
+def test_every_route_enforces_its_role_and_scope(access_rig: ApiRig) -> None:
+    mismatches = []
     for role in Role:
-        for by, limits in LIMITS.items():
-            person = desk.person(f"{role.label} of {by}", role, **limits)
-            for row in routes():
+        for restriction, limits in LIMITS.items():
+            user = access_rig.person(f"{role.label} of {restriction}", role, **limits)
+            for route in routes():
                 # A tenant's token is refused any schedule but its own, whether or not it exists.
-                refused = role < row.role or not is_open(row, by) or (by != "all" and "schedule" in row.in_path)
-                status = ask(person, row, {}).status_code
+                refused = (
+                    role < route.role
+                    or not allows_restricted_token(route, restriction)
+                    or (restriction != "all" and "schedule" in route.in_path)
+                )
+                status = call_route(user, route, {}).status_code
                 if (status == 403) is not refused or status in (401, 405, 500):
-                    wrong.append(f"{row.method} {row.path}, {role.label} of {by}: {status}")
-    assert wrong == []
-    assert {row.role for row in routes()} >= {Role.VIEWER, Role.OPERATOR, Role.APPROVER}
+                    mismatches.append(f"{route.method} {route.path}, {role.label} of {restriction}: {status}")
+    assert mismatches == []
+    assert {route.role for route in routes()} >= {Role.VIEWER, Role.OPERATOR, Role.APPROVER}
 
 
 @pytest.mark.promise("api-access")
-def test_a_refusal_is_in_the_audit(desk: Desk) -> None:
-    desk.person("eve", Role.VIEWER).post("/events", 403, events=VALUES["events"])
-    (found,) = [one for one in desk.night.app.audit.list().items if one.entry.action == REFUSED]
-    assert (found.entry.actor, found.entry.role, found.entry.source) == ("eve", "viewer", "api")
-    assert mentions(found.did, "refused", "POST /api/v1/events")
-    assert mentions(found.change, "viewer cannot")
+def test_denied_request_is_audited(access_rig: ApiRig) -> None:
+    access_rig.person("eve", Role.VIEWER).post("/events", 403, events=VALUES["events"])
+    (refusal,) = [record for record in access_rig.night.app.audit.list().items if record.entry.action == REFUSED]
+    assert (refusal.entry.actor, refusal.entry.role, refusal.entry.source) == ("eve", "viewer", "api")
+    assert mentions(refusal.did, "refused", "POST /api/v1/events")
+    assert mentions(refusal.change, "viewer cannot")
 
 
 @pytest.mark.promise("api-mounts")
-def test_the_application_around_it_may_say_who_asks(desk: Desk) -> None:
+def test_host_application_can_authenticate_requests(access_rig: ApiRig) -> None:
     """As at the console, and with the same function."""
 
-    async def known(request: Request) -> Actor | None:
+    async def resolve_actor(request: Request) -> Actor | None:
         name = request.headers.get("x-user")
         return None if name is None else Actor(name, Role.OPERATOR, "console", frozenset({"acme"}))
 
     host = FastAPI()
     host.mount(
-        "/redrive", beside(Api(desk.night.app, resolve_actor=known), Console(desk.night.app, resolve_actor=known))
+        "/redrive",
+        beside(
+            Api(access_rig.night.app, resolve_actor=resolve_actor),
+            Console(access_rig.night.app, resolve_actor=resolve_actor),
+        ),
     )
     ada = TestClient(host, headers={"x-user": "ada"})
-    desk.night.destination("hooks", "acme")
-    made = ada.post("/redrive/api/v1/events", json={"events": VALUES["events"]})
-    (delivery,) = made.json()["items"][0]["deliveries"]
-    assert desk.night.app.operations.show(delivery).tenant == "acme"
+    access_rig.night.destination("hooks", "acme")
+    response = ada.post("/redrive/api/v1/events", json={"events": VALUES["events"]})
+    (delivery,) = response.json()["items"][0]["deliveries"]
+    assert access_rig.night.app.operations.show(delivery).tenant == "acme"
     assert "ada" in ada.get("/redrive/deliveries").text
     assert ada.get("/redrive/api/v1/status").status_code == 403, "that is about everybody's work"
     cancel, reason = f"/redrive/api/v1/deliveries/{delivery}/cancel", {"reason": "no"}
-    for evil in ({"sec-fetch-site": "cross-site"}, {"sec-fetch-site": "same-site"}, {"origin": "http://evil.example"}):
-        refused = ada.post(cancel, json=reason, headers=evil)
+    for cross_site_headers in (
+        {"sec-fetch-site": "cross-site"},
+        {"sec-fetch-site": "same-site"},
+        {"origin": "http://evil.example"},
+    ):
+        refused = ada.post(cancel, json=reason, headers=cross_site_headers)
         assert (refused.status_code, refused.json()["error"]["param"]) == (403, "origin")
-    (entry,) = desk.night.app.audit.list(limit=1).items
+    (entry,) = access_rig.night.app.audit.list(limit=1).items
     assert (entry.entry.actor, entry.entry.source, entry.change) == ("ada", "api", refused.json()["error"]["message"])
     assert ada.post(cancel, json=reason, headers={"sec-fetch-site": "same-origin"}).json() == {"cancelled": True}
-    nobody, bearer = TestClient(host), {"authorization": f"Bearer {desk.night.token('ben')}"}
-    assert nobody.get("/redrive/api/v1/status").status_code == 401
-    assert nobody.get("/redrive/api/v1/status", headers=bearer).status_code == 200, "programs have tokens all the same"
+    anonymous, bearer = TestClient(host), {"authorization": f"Bearer {access_rig.night.token('ben')}"}
+    assert anonymous.get("/redrive/api/v1/status").status_code == 401
+    assert anonymous.get("/redrive/api/v1/status", headers=bearer).status_code == 200, (
+        "programs have tokens all the same"
+    )
 
 
-def work_of(desk: Desk, tenant: str, family: str | None = None) -> dict[str, str]:
+def seed_work(desk: ApiRig, tenant: str, family: str | None = None) -> dict[str, str]:
     """Work of a tenant, or of a family of its events, in every state, and what it is found by."""
-    made, who = desk.night, family or tenant
-    destination = made.destination(f"{who}-hooks", tenant, event_types=(f"{who}.**",))
-    dead = made.publish(3, tenant, f"{who}.paid")
-    made.work(BUSY)
-    made.publish(2, tenant, f"{who}.paid")
-    made.work(OK)
-    boss = desk.person(f"{who}-boss", Role.ADMIN, [tenant])
-    redrive = boss.post("/redrives", deliveries=dead[:2], reason=f"{who} is well")["id"]
+    console, prefix = desk.night, family or tenant
+    destination = console.destination(f"{prefix}-hooks", tenant, event_types=(f"{prefix}.**",))
+    dead = console.publish(3, tenant, f"{prefix}.paid")
+    console.work(BUSY)
+    console.publish(2, tenant, f"{prefix}.paid")
+    console.work(OK)
+    admin = desk.person(f"{prefix}-boss", Role.ADMIN, [tenant])
+    redrive = admin.post("/redrives", deliveries=dead[:2], reason=f"{prefix} is well")["id"]
     gate = Gate(GateKind.TENANT, tenant) if family is None else Gate(GateKind.DESTINATION, destination)
-    made.app.operations.pausing.pause(gate, reason=f"{who} moves", actor=f"{who}-boss")
-    held = made.publish(1, tenant, f"{who}.paid")[0]
-    made.app.operations.pausing.hold(held, reason=f"{who} asked", actor=f"{who}-boss")
+    console.app.operations.pausing.pause(gate, reason=f"{prefix} moves", actor=f"{prefix}-boss")
+    held = console.publish(1, tenant, f"{prefix}.paid")[0]
+    console.app.operations.pausing.hold(held, reason=f"{prefix} asked", actor=f"{prefix}-boss")
     return {"delivery": dead[0], "deliveries": dead[2], "destination": destination, "redrive": redrive}
 
 
 @pytest.mark.promise("api-tenants", "api-event-types")
-@pytest.mark.parametrize("by", ["tenant", "event type"])
-def test_who_sees_some_work_cannot_see_count_or_infer_the_rest(desk: Desk, by: str) -> None:
+@pytest.mark.parametrize("restriction", ["tenant", "event type"])
+def test_restricted_token_cannot_see_count_or_infer_other_work(access_rig: ApiRig, restriction: str) -> None:
     """Of another tenant; of the same tenant's other events."""
-    others = ("zoe", None) if by == "tenant" else ("acme", "invoice")
-    own = work_of(desk, "acme", None if by == "tenant" else "order")
-    ada = desk.person("ada", Role.ADMIN, **LIMITS[by])
-    looks = [row for row in routes() if row.method == "GET" and is_open(row, by)]
+    other_scope = ("zoe", None) if restriction == "tenant" else ("acme", "invoice")
+    own_ids = seed_work(access_rig, "acme", None if restriction == "tenant" else "order")
+    ada = access_rig.person("ada", Role.ADMIN, **LIMITS[restriction])
+    get_routes = [route for route in routes() if route.method == "GET" and allows_restricted_token(route, restriction)]
 
-    def seen(person: Person) -> dict[str, str]:
-        found = {
-            row.name: ask(person, row, {"subject": own["destination"]} | {name: own[name] for name in row.in_path})
-            for row in looks
+    def read_all(person: ApiUser) -> dict[str, str]:
+        responses = {
+            route.name: call_route(
+                person, route, {"subject": own_ids["destination"]} | {name: own_ids[name] for name in route.in_path}
+            )
+            for route in get_routes
         }
-        found["preview"] = person.ask("POST", "/redrives/preview", json={"tenant": None, "category": "http_5xx"})
-        assert {answer.status_code for answer in found.values()} == {200}
-        return {name: answer.text for name, answer in found.items()}
+        responses["preview"] = person.ask("POST", "/redrives/preview", json={"tenant": None, "category": "http_5xx"})
+        assert {reply.status_code for reply in responses.values()} == {200}
+        return {name: reply.text for name, reply in responses.items()}
 
-    everybody = desk.person("root")
-    before, whole = seen(ada), seen(everybody)
-    assert own["delivery"] in before["list_deliveries"]
-    assert own["redrive"] in before["list_redrives"]
-    assert own["destination"] in before["list_destinations"]
-    theirs = work_of(desk, *others)
-    if by == "event type":  # of another event that went there too
-        told = "INSERT INTO @receiver_duplicate (destination, count) VALUES (?, 4)"
-        desk.night.desk.change(told, own["destination"])
-    assert seen(ada) == before, "nothing that is done with others' work changes what this one is told"
-    changed = {name for name, text in seen(everybody).items() if text != whole[name]}
+    admin = access_rig.person("root")
+    before, admin_before = read_all(ada), read_all(admin)
+    assert own_ids["delivery"] in before["list_deliveries"]
+    assert own_ids["redrive"] in before["list_redrives"]
+    assert own_ids["destination"] in before["list_destinations"]
+    other_ids = seed_work(access_rig, *other_scope)
+    if restriction == "event type":  # of another event that went there too
+        insert_sql = "INSERT INTO @receiver_duplicate (destination, count) VALUES (?, 4)"
+        access_rig.night.desk.change(insert_sql, own_ids["destination"])
+    assert read_all(ada) == before, "nothing that is done with others' work changes what this one is told"
+    changed = {name for name, text in read_all(admin).items() if text != admin_before[name]}
     assert {"list_deliveries", "list_dead_letters", "count_dead_letters", "list_redrives", "preview"} <= changed
 
-    state = desk.night.desk.ask("SELECT * FROM @delivery_state ORDER BY seq")
-    letters = desk.night.desk.ask("SELECT * FROM @dead_letter ORDER BY dead_letter")
-    tried = 0
-    for row in routes():
-        if not is_open(row, by):
+    state = access_rig.night.desk.ask("SELECT * FROM @delivery_state ORDER BY seq")
+    dead_letters = access_rig.night.desk.ask("SELECT * FROM @dead_letter ORDER BY dead_letter")
+    checked = 0
+    for route in routes():
+        if not allows_restricted_token(route, restriction):
             continue
         for name, prefix in IDS.items():
-            if name in row.fields.shapes and not (name == "destination" and name not in row.in_path):
-                tried += 1
+            if name in route.fields.shapes and not (name == "destination" and name not in route.in_path):
+                checked += 1
                 missing = f"{prefix}_{MISSING}"
-                as_given = (lambda one: [one]) if name == "deliveries" else (lambda one: one)
-                found = ask(ada, row, {name: as_given(theirs[name])})
-                nobodys = ask(ada, row, {name: as_given(missing)})
-                assert found.status_code == nobodys.status_code == 404, row.name
-                assert found.text.replace(theirs[name], missing) == nobodys.text, row.name
-        if by == "event type" and "event_type" in row.fields.shapes:
-            assert ask(ada, row, {"event_type": "invoice.paid"}).status_code == 403, row.name
-        if by == "tenant" and "tenant" in row.fields.shapes:
-            assert ask(ada, row, {"tenant": "zoe"}).status_code == 403, row.name
-        if "gate" in row.fields.shapes:
-            found, nobodys = (
-                ask(ada, row, {"gate": {"kind": "destination", "name": one}})
-                for one in (theirs["destination"], f"dst_{MISSING}")
+                as_argument = (lambda id_: [id_]) if name == "deliveries" else (lambda id_: id_)
+                response = call_route(ada, route, {name: as_argument(other_ids[name])})
+                missing_response = call_route(ada, route, {name: as_argument(missing)})
+                assert response.status_code == missing_response.status_code == 404, route.name
+                assert response.text.replace(other_ids[name], missing) == missing_response.text, route.name
+        if restriction == "event type" and "event_type" in route.fields.shapes:
+            assert call_route(ada, route, {"event_type": "invoice.paid"}).status_code == 403, route.name
+        if restriction == "tenant" and "tenant" in route.fields.shapes:
+            assert call_route(ada, route, {"tenant": "zoe"}).status_code == 403, route.name
+        if "gate" in route.fields.shapes:
+            response, missing_response = (
+                call_route(ada, route, {"gate": {"kind": "destination", "name": destination_id}})
+                for destination_id in (other_ids["destination"], f"dst_{MISSING}")
             )
-            assert found.status_code == 404, row.name
-            assert found.text.replace(theirs["destination"], f"dst_{MISSING}") == nobodys.text, row.name
-            assert ask(ada, row, {"gate": {"kind": "tenant", "name": "zoe"}}).status_code == 403, row.name
-            assert ask(ada, row, {"gate": {"kind": "all"}}).status_code == 403, row.name
-        if "after" in row.fields.shapes:
-            place = theirs["redrive" if "redrives" in row.path else "delivery"]
-            for after in (place, f"{place}.0"):
-                nobodys = ask(ada, row, {"after": after.replace(place[4:], MISSING)})
-                assert ask(ada, row, {"after": after}).text.replace(place[4:], MISSING) == nobodys.text, row.name
-    assert tried > 10
+            assert response.status_code == 404, route.name
+            assert response.text.replace(other_ids["destination"], f"dst_{MISSING}") == missing_response.text, (
+                route.name
+            )
+            assert call_route(ada, route, {"gate": {"kind": "tenant", "name": "zoe"}}).status_code == 403, route.name
+            assert call_route(ada, route, {"gate": {"kind": "all"}}).status_code == 403, route.name
+        if "after" in route.fields.shapes:
+            cursor_id = other_ids["redrive" if "redrives" in route.path else "delivery"]
+            for after in (cursor_id, f"{cursor_id}.0"):
+                missing_response = call_route(ada, route, {"after": after.replace(cursor_id[4:], MISSING)})
+                assert (
+                    call_route(ada, route, {"after": after}).text.replace(cursor_id[4:], MISSING)
+                    == missing_response.text
+                ), route.name
+    assert checked > 10
     event, job = VALUES["events"][0], VALUES["jobs"][0]
     ada.post(
-        "/events", 403, events=[event, {**event, "tenant": "zoe"} if by == "tenant" else {**event, "event_type": "a.b"}]
+        "/events",
+        403,
+        events=[event, {**event, "tenant": "zoe"} if restriction == "tenant" else {**event, "event_type": "a.b"}],
     )
     ada.post("/jobs", 403, jobs=[{**job, "tenant": "zoe"}])
-    ada.post("/jobs", 403, jobs=[{**VALUES["jobs"][0], "destination": theirs["destination"]}], allow_unknown=True)
-    assert desk.night.desk.ask("SELECT * FROM @delivery_state ORDER BY seq") == state
-    assert desk.night.desk.ask("SELECT * FROM @dead_letter ORDER BY dead_letter") == letters
+    ada.post("/jobs", 403, jobs=[{**VALUES["jobs"][0], "destination": other_ids["destination"]}], allow_unknown=True)
+    assert access_rig.night.desk.ask("SELECT * FROM @delivery_state ORDER BY seq") == state
+    assert access_rig.night.desk.ask("SELECT * FROM @dead_letter ORDER BY dead_letter") == dead_letters
 
 
 @pytest.mark.promise("api-tenants")
-def test_no_number_tells_how_much_others_had_in_between(tmp_path: Path) -> None:
-    told = []
-    for others in (False, True):
-        with night(tmp_path / f"{others}.db") as made:
-            desk = Desk(made)
-            work_of(desk, "acme")
-            if others:
-                work_of(desk, "zoe")
-            made.events, made.desk.now = 1_000, START + HOUR
-            made.app.operations.pausing.resume(Gate(GateKind.TENANT, "acme"), reason="there")
-            dead = made.publish(2, "acme", "acme.paid")
-            made.work(BUSY)
+def test_responses_do_not_reveal_other_tenants_activity(tmp_path: Path) -> None:
+    outputs = []
+    for with_other_tenant in (False, True):
+        with console_rig(tmp_path / f"{with_other_tenant}.db") as console:
+            desk = ApiRig(console)
+            seed_work(desk, "acme")
+            if with_other_tenant:
+                seed_work(desk, "zoe")
+            console.events, console.desk.now = 1_000, START + HOUR
+            console.app.operations.pausing.resume(Gate(GateKind.TENANT, "acme"), reason="there")
+            dead = console.publish(2, "acme", "acme.paid")
+            console.work(BUSY)
             ada = desk.person("ada", Role.ADMIN, ["acme"])
             plan = ada.post("/redrives", deliveries=dead, reason="well again")["id"]
-            ids = {"delivery": dead[0], "destination": made.ids["acme-hooks"], "redrive": plan}
-            looks = [row for row in routes() if row.method == "GET" and row.of_tenants]
-            answers = [ask(ada, row, {name: ids[name] for name in row.in_path}).text for row in looks]
-            paged = [row for row in looks if "limit" in row.fields.shapes]
-            answers += [ask(ada, row, {**{name: ids[name] for name in row.in_path}, "limit": 1}).text for row in paged]
-            assert sum('"next":null' not in answer for answer in answers) >= 4, "there are cursors to look at"
-            answers.append(ada.ask("POST", "/redrives/preview", json={"category": "http_5xx"}).text)
+            ids = {"delivery": dead[0], "destination": console.ids["acme-hooks"], "redrive": plan}
+            get_routes = [route for route in routes() if route.method == "GET" and route.of_tenants]
+            bodies = [call_route(ada, route, {name: ids[name] for name in route.in_path}).text for route in get_routes]
+            paged = [route for route in get_routes if "limit" in route.fields.shapes]
+            bodies += [
+                call_route(ada, route, {**{name: ids[name] for name in route.in_path}, "limit": 1}).text
+                for route in paged
+            ]
+            assert sum('"next":null' not in body for body in bodies) >= 4, "there are cursors to look at"
+            bodies.append(ada.ask("POST", "/redrives/preview", json={"category": "http_5xx"}).text)
             hashes = r"\b([a-z]{3}_[0-9a-z]{26}|[0-9a-f]{12,64})\b|\.[0-9a-f]{16}\b"  # IDs, digests and cursor tags
-            told.append([re.sub(hashes, "ID", text) for text in answers])
-    assert told[0] == told[1]
+            outputs.append([re.sub(hashes, "ID", text) for text in bodies])
+    assert outputs[0] == outputs[1]
 
 
 @pytest.mark.promise("api-access", "roles-in-use-cases")
-def test_a_sweep_of_everybodys_rows_is_begun_by_who_may_touch_them(desk: Desk) -> None:
+def test_only_a_global_admin_can_start_a_sweep(access_rig: ApiRig) -> None:
     """Whichever tenant a job, a schedule or a dead delivery says."""
-    ada = desk.person("ada", Role.OPERATOR, ["acme"])
+    ada = access_rig.person("ada", Role.OPERATOR, ["acme"])
     for handler in ("sweep", "cleanup"):
         job = {"handler": handler, "key": "x", "payload": {"policy": "notes"}, "policy": {}}
         refused = ada.post("/jobs", 422, jobs=[job], allow_unknown=True)
         assert (refused["param"], refused["hint"]) == ("jobs[0].handler", "use POST /sweeps")
     nightly = {"cron": "0 2 * * *", "handler": "sweep", "payload": {"policy": "ledger"}, "tenant": "acme"}
-    url, ops = desk.night.desk.url, Actor("ops", Role.OPERATOR, "api")
+    url, ops = access_rig.night.desk.url, Actor("ops", Role.OPERATOR, "api")
     with (
         Redrive(url, environment="test", schedules={"nightly": nightly}) as app,
-        Redrive(url, environment="test") as other,
+        Redrive(url, environment="test") as other_app,
     ):
         with pytest.raises(Forbidden):
             app.schedules.run("nightly", actor=Actor("ada", Role.ADMIN, "api", frozenset({"acme"})))
         assert app.schedules.pause("nightly", reason="audit", actor=ops).paused_by == "ops"
-        begins = (app.schedules.run, app.schedules.resume, other.schedules.run, other.schedules.resume, app.sweeps.run)
-        for begin in begins:
+        operations = (
+            app.schedules.run,
+            app.schedules.resume,
+            other_app.schedules.run,
+            other_app.schedules.resume,
+            app.sweeps.run,
+        )
+        for operation in operations:
             with pytest.raises(Forbidden, match="an operator cannot run sweeps"):
-                begin("nightly", actor=ops)
+                operation("nightly", actor=ops)
         assert app.schedules.run("nightly", actor=Actor("ann", Role.ADMIN, "api")).decision == "requested"
     for handler in ("sweep", "cleanup"):
-        made = desk.night.desk.enqueue(handler, handler=handler, policy=Policy(max_attempts=1, max_age=HOUR))
-        desk.night.desk.attempt(INVALID, made.seq)
-        path = f"/deliveries/{to_text('dlv', made.delivery_id)}/correct"
+        delivery = access_rig.night.desk.enqueue(handler, handler=handler, policy=Policy(max_attempts=1, max_age=HOUR))
+        access_rig.night.desk.attempt(INVALID, delivery.seq)
+        path = f"/deliveries/{to_text('dlv', delivery.delivery_id)}/correct"
         notes = {"payload": {"policy": "notes"}, "reason": "a typo"}
-        for person in (desk.person("ops", Role.OPERATOR), desk.person("ann", Role.ADMIN, ["acme"])):
+        for person in (access_rig.person("ops", Role.OPERATOR), access_rig.person("ann", Role.ADMIN, ["acme"])):
             assert person.post(path, 403, **notes)["code"] == "forbidden"
-        assert desk.person("boss", Role.ADMIN).post(path, **notes)["delivery"]
+        assert access_rig.person("boss", Role.ADMIN).post(path, **notes)["delivery"]
 
 
 @pytest.mark.promise("api-tenants")
-def test_new_work_is_the_callers_own_and_several_tenants_have_to_be_told_apart(desk: Desk) -> None:
-    desk.night.destination("hooks", "acme")
-    ada, two = desk.person("ada", Role.OPERATOR, ["acme"]), desk.person("two", Role.OPERATOR, ["acme", "zoe"])
-    made = ada.post("/events", events=VALUES["events"])["items"][0]["deliveries"]
-    assert ada.get(f"/deliveries/{made[0]}")["tenant"] == "acme"
-    assert two.post("/events", 422, events=VALUES["events"])["hint"] == "one of: acme, zoe"
-    assert two.get("/deliveries", 422)["param"] == "tenant"
-    assert [one["id"] for one in two.get("/deliveries", tenant="acme")["items"]] == made
-    assert two.get("/deliveries", tenant="zoe")["items"] == []
+def test_tenant_defaults_to_the_tokens_and_is_required_if_it_has_several(access_rig: ApiRig) -> None:
+    access_rig.night.destination("hooks", "acme")
+    ada, multi_tenant = (
+        access_rig.person("ada", Role.OPERATOR, ["acme"]),
+        access_rig.person("two", Role.OPERATOR, ["acme", "zoe"]),
+    )
+    delivery_ids = ada.post("/events", events=VALUES["events"])["items"][0]["deliveries"]
+    assert ada.get(f"/deliveries/{delivery_ids[0]}")["tenant"] == "acme"
+    assert multi_tenant.post("/events", 422, events=VALUES["events"])["hint"] == "one of: acme, zoe"
+    assert multi_tenant.get("/deliveries", 422)["param"] == "tenant"
+    assert [delivery["id"] for delivery in multi_tenant.get("/deliveries", tenant="acme")["items"]] == delivery_ids
+    assert multi_tenant.get("/deliveries", tenant="zoe")["items"] == []
 
 
 @pytest.mark.promise("api-tenants", "console-tenants")
-def test_a_list_goes_on_though_retention_has_taken_the_last_that_was_shown(
-    desk: Desk, monkeypatch: pytest.MonkeyPatch
+def test_pagination_continues_after_the_cursor_row_is_purged(
+    access_rig: ApiRig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("redrive.console.pages.deliveries._PAGE", 2)
-    made = desk.night
-    made.destination("hooks", "acme")
-    dead = made.publish(2)
-    made.work(BUSY)
-    done = made.publish(3)
-    made.work(OK)
-    ada, zoe = (desk.person(tenant, Role.VIEWER, [tenant]) for tenant in ("acme", "zoe"))
-    page, shown = ada.get("/deliveries", limit=2), made.browser("own", Role.VIEWER, ["acme"]).get("/deliveries").text
-    assert [one["id"] for one in page["items"]] == [done[2], done[1]]
-    made.desk.pass_time(3 * DAY)
-    assert made.app.operations.purge(RetentionRules(delivered=DAY), actor="ops").delivered == 3
-    assert [one["id"] for one in ada.get("/deliveries", after=page["next"])["items"]] == dead[::-1]
-    older = made.browser("own", Role.VIEWER, ["acme"]).get(link(shown, "Older")).text
-    assert all(one in older for one in dead)
-    nobodys = f"dlv_{MISSING}"
-    for mark in ("", ".0", ".0123456789abcdef"):
-        asked = {one: zoe.ask("GET", "/deliveries", params={"after": one + mark}) for one in (done[1], nobodys)}
-        assert asked[done[1]].status_code == 422
-        assert asked[done[1]].text == asked[nobodys].text, "whether it was there is not told"
+    console = access_rig.night
+    console.destination("hooks", "acme")
+    dead = console.publish(2)
+    console.work(BUSY)
+    delivered = console.publish(3)
+    console.work(OK)
+    ada, zoe = (access_rig.person(tenant, Role.VIEWER, [tenant]) for tenant in ("acme", "zoe"))
+    page, console_html = (
+        ada.get("/deliveries", limit=2),
+        console.browser("own", Role.VIEWER, ["acme"]).get("/deliveries").text,
+    )
+    assert [delivery["id"] for delivery in page["items"]] == [delivered[2], delivered[1]]
+    console.desk.pass_time(3 * DAY)
+    assert console.app.operations.purge(RetentionRules(delivered=DAY), actor="ops").delivered == 3
+    assert [delivery["id"] for delivery in ada.get("/deliveries", after=page["next"])["items"]] == dead[::-1]
+    older = console.browser("own", Role.VIEWER, ["acme"]).get(link(console_html, "Older")).text
+    assert all(delivery_id in older for delivery_id in dead)
+    missing_id = f"dlv_{MISSING}"
+    for suffix in ("", ".0", ".0123456789abcdef"):
+        responses = {
+            cursor: zoe.ask("GET", "/deliveries", params={"after": cursor + suffix})
+            for cursor in (delivered[1], missing_id)
+        }
+        assert responses[delivered[1]].status_code == 422
+        assert responses[delivered[1]].text == responses[missing_id].text, "whether it was there is not told"

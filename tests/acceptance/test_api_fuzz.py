@@ -10,23 +10,23 @@ from hypothesis import HealthCheck, Phase, given, seed, settings
 from schemathesis import Case, GenerationMode
 from schemathesis.checks import not_a_server_error
 from schemathesis.specs.openapi.checks import response_schema_conformance, status_code_conformance
-from tests.acceptance.api_rig import Desk
-from tests.acceptance.console_rig import night
-from tests.acceptance.test_api_access import work_of
+from tests.acceptance.api_rig import ApiRig
+from tests.acceptance.console_rig import console_rig
+from tests.acceptance.test_api_access import seed_work
 
 CHECKS = [not_a_server_error, response_schema_conformance, status_code_conformance]
 
 
-def answer_all(desk: Desk, examples: int) -> int:
+def fuzz_all_routes(api_rig: ApiRig, examples: int) -> int:
     """So many requests of each kind to every route; how many were answered."""
-    own, token = work_of(desk, "acme"), desk.night.token("ada")
-    described = schemathesis.openapi.from_asgi("/api/v1/openapi.json", desk.api)
+    ids, token = seed_work(api_rig, "acme"), api_rig.night.token("ada")
+    schema = schemathesis.openapi.from_asgi("/api/v1/openapi.json", api_rig.api)
     answered = 0
-    for found in described.get_all_operations():
-        operation = found.ok()
-        real = {name: own[name] for name in own if f"{{{name}}}" in operation.path}
+    for loaded in schema.get_all_operations():
+        operation = loaded.ok()
+        path_ids = {name: ids[name] for name in ids if f"{{{name}}}" in operation.path}
         if operation.path.endswith("/test"):
-            real = {}  # it would be sent
+            path_ids = {}  # it would be sent
         for mode in GenerationMode:
             if mode.is_negative and not (operation.query or operation.body):
                 continue
@@ -39,7 +39,7 @@ def answer_all(desk: Desk, examples: int) -> int:
                 phases=[Phase.generate],
                 suppress_health_check=list(HealthCheck),
             )
-            @given(case=operation.as_strategy(generation_mode=mode, path_parameters=real or None))
+            @given(case=operation.as_strategy(generation_mode=mode, path_parameters=path_ids or None))
             def answer(case: Case) -> None:
                 nonlocal answered
                 case.call_and_validate(headers={"authorization": f"Bearer {token}"}, checks=CHECKS)
@@ -50,12 +50,12 @@ def answer_all(desk: Desk, examples: int) -> int:
 
 
 @pytest.mark.promise("api-never-500")
-def test_no_request_is_too_much(database: str) -> None:
-    with night(database) as made:
-        assert answer_all(Desk(made, rate="100000/s"), 2) > 150
+def test_fuzzed_requests_conform_to_the_openapi_schema(database: str) -> None:
+    with console_rig(database) as console:
+        assert fuzz_all_routes(ApiRig(console, rate="100000/s"), 2) > 150
 
 
 @pytest.mark.full
-def test_no_request_of_very_many_is_too_much(url: str, tmp_path: Path) -> None:
-    with night(url if url.startswith("postgres") else tmp_path / "l.db") as made:
-        assert answer_all(Desk(made, rate="100000/s"), 100) > 5_000
+def test_many_fuzzed_requests_conform_to_the_openapi_schema(url: str, tmp_path: Path) -> None:
+    with console_rig(url if url.startswith("postgres") else tmp_path / "l.db") as console:
+        assert fuzz_all_routes(ApiRig(console, rate="100000/s"), 100) > 5_000

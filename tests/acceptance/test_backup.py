@@ -10,7 +10,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from tests.acceptance.cli_rig import APP, call, finished, ok, run, spawn, until
+from tests.acceptance.cli_rig import APP, call, ok, run, spawn, until, wait_for_exit
 from tests.services.postgres import PostgresServer
 
 from redrive import Redrive
@@ -30,10 +30,10 @@ def enqueue(app: Redrive, count: int) -> None:
         app.enqueue("work", n, key=f"k{n}")
 
 
-def delivered(ledger: str) -> tuple[int, int]:
+def delivery_counts(ledger: str) -> tuple[int, int]:
     """How many deliveries the ledger has, and how many of them are delivered."""
-    shown = ok("status", "--ledger", ledger, "-o", "json").json
-    return shown["accepted"]["count"], shown["dispositions"]["delivered"]["count"]
+    status = ok("status", "--ledger", ledger, "-o", "json").json
+    return status["accepted"]["count"], status["dispositions"]["delivered"]["count"]
 
 
 @pytest.mark.promise("backup")
@@ -43,15 +43,15 @@ def test_a_backup_holds_all_of_a_running_ledger_and_can_be_restored(folder: Path
         enqueue(app, 300)
         worker = spawn("worker", "--app", "shop:app", "--slots", "2", cwd=folder)
         try:
-            until(lambda: delivered("sqlite:///redrive.db")[1])
+            until(lambda: delivery_counts("sqlite:///redrive.db")[1])
             assert ok("backup", "copy.db").out == "copied the ledger to copy.db\n"
         finally:
             worker.terminate()
-            finished(worker)
+            wait_for_exit(worker)
     assert sorted(path.name for path in folder.glob("*copy*")) == ["copy.db"]
     assert (folder / "copy.db").stat().st_mode == (folder / "redrive.db").stat().st_mode
 
-    accepted, before = delivered("sqlite:///copy.db")
+    accepted, before = delivery_counts("sqlite:///copy.db")
     assert accepted == 300
     assert before >= 1
     ok("verify", "--ledger", "sqlite:///copy.db")
@@ -60,29 +60,29 @@ def test_a_backup_holds_all_of_a_running_ledger_and_can_be_restored(folder: Path
         (folder / name).unlink(missing_ok=True)
     shutil.move("copy.db", "redrive.db")
     assert call("up", "--app", "shop:app", "--until-idle", cwd=folder).code == 0
-    assert delivered("sqlite:///redrive.db") == (300, 300)
+    assert delivery_counts("sqlite:///redrive.db") == (300, 300)
     ok("verify")
 
 
-def test_a_backup_replaces_nothing(folder: Path) -> None:
+def test_backup_does_not_overwrite_an_existing_file(folder: Path) -> None:
     ok("init")
     (folder / "there").write_text("mine")
-    ran = run("backup", "there")
-    assert ran.code == 6
-    assert "there already exists" in ran.err
+    result = run("backup", "there")
+    assert result.code == 6
+    assert "there already exists" in result.err
     assert (folder / "there").read_text() == "mine"
-    ran = run("backup", "nowhere/copy.db")
-    assert (ran.code, ran.err.count("No such file or directory")) == (2, 1)
+    result = run("backup", "nowhere/copy.db")
+    assert (result.code, result.err.count("No such file or directory")) == (2, 1)
     assert run("backup", "copy.db", "--environment", "other").code == 4
     assert run("backup", "copy.db", "--ledger", "sqlite:///none.db").code == 1
     assert not list(folder.glob("*copy*"))
 
 
-def application() -> None:
+def create_application_tables() -> None:
     """Put tables of an application's own into the ledger's file, as Django makes them and as a person damages them."""
     with closing(sqlite3.connect("redrive.db", isolation_level=None)) as conn:
         conn.create_function("regexp", 2, lambda pattern, text: bool(re.search(pattern, text)))
-        conn.create_collation("german", lambda one, other: (one > other) - (one < other))
+        conn.create_collation("german", lambda left, right: (left > right) - (left < right))
         conn.execute(
             "CREATE TABLE shop_coupon (code TEXT CHECK (code REGEXP '^[A-Z]+$'), left INTEGER CHECK (left >= 0))"
         )
@@ -92,8 +92,8 @@ def application() -> None:
 
 
 @pytest.mark.promise("backup", "ledger-beside-tables")
-def test_what_an_application_keeps_in_the_file_is_copied_unexamined(folder: Path) -> None:
-    application()
+def test_application_tables_are_copied_without_integrity_checks(folder: Path) -> None:
+    create_application_tables()
     ok("init")
     ok("backup", "copy.db")
     with closing(sqlite3.connect("copy.db")) as conn:
@@ -103,10 +103,10 @@ def test_what_an_application_keeps_in_the_file_is_copied_unexamined(folder: Path
 
 
 @pytest.mark.promise("backup")
-@pytest.mark.parametrize("beside", [False, True])
-def test_a_damaged_ledger_is_not_copied_as_if_all_were_well(folder: Path, beside: bool) -> None:
-    if beside:
-        application()
+@pytest.mark.parametrize("with_app_tables", [False, True])
+def test_backup_of_a_corrupt_ledger_fails(folder: Path, with_app_tables: bool) -> None:
+    if with_app_tables:
+        create_application_tables()
     ok("init")
     with Redrive("sqlite:///redrive.db") as app:
         enqueue(app, 300)
@@ -117,8 +117,8 @@ def test_a_damaged_ledger_is_not_copied_as_if_all_were_well(folder: Path, beside
     with (folder / "redrive.db").open("r+b") as file:
         file.seek((page - 1) * size)
         file.write(b"\xaa" * size)
-    ran = run("backup", "copy.db")
-    assert (ran.code, "ledger redrive.db is corrupt" in ran.err) == (1, True), ran.err
+    result = run("backup", "copy.db")
+    assert (result.code, "ledger redrive.db is corrupt" in result.err) == (1, True), result.err
     assert not list(folder.glob("*copy*"))
 
 
@@ -127,20 +127,20 @@ def test_the_documented_dump_of_a_postgres_ledger_can_be_restored(database: str,
     with Redrive(database) as app:
         app.init()
         enqueue(app, 30)
-    ran = run("backup", "redrive.dump", "--ledger", database)
-    assert ran.code == 2
-    assert "pg_dump --format=custom --schema=redrive --file=redrive.dump" in ran.err.replace("\n", " ")
+    result = run("backup", "redrive.dump", "--ledger", database)
+    assert result.code == 2
+    assert "pg_dump --format=custom --schema=redrive --file=redrive.dump" in result.err.replace("\n", " ")
     dump = ["--format=custom", "--schema=redrive", "--file=redrive.dump", database]
     subprocess.run([postgres.bin / "pg_dump", *dump], check=True, timeout=60)
     name = postgres.create_database()
     try:
         restored = postgres.url(name)
         subprocess.run([postgres.bin / "pg_restore", f"--dbname={restored}", "redrive.dump"], check=True, timeout=60)
-        assert delivered(restored) == (30, 0)
+        assert delivery_counts(restored) == (30, 0)
         ok("verify", "--ledger", restored)
         with Redrive(restored) as app:
             app.handler("work")(lambda context, payload: None)
             app.run(until_idle=True)
-        assert delivered(restored) == (30, 30)
+        assert delivery_counts(restored) == (30, 30)
     finally:
         postgres.drop_database(name)

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from tests.acceptance.cli_rig import ok, run
 from tests.acceptance.engine_support import drain
-from tests.acceptance.postgres_callers import nothing
+from tests.acceptance.postgres_callers import noop_handler
 
 from redrive import Redrive
 from redrive.errors import Conflict
@@ -37,12 +37,12 @@ def shop(tmp_path: Path) -> Path:
 @pytest.fixture(params=["", "PRAGMA user_version = 7", "PRAGMA application_id = 42; PRAGMA user_version = 3"])
 def app(request: pytest.FixtureRequest, shop: Path) -> Iterator[Redrive]:
     query(shop, request.param)
-    before = marks(shop)
-    with Redrive(f"sqlite:///{shop}") as made:
-        made.handler("job")(nothing)
-        assert made.init()
-        yield made
-    assert marks(shop) == before
+    before = header_pragmas(shop)
+    with Redrive(f"sqlite:///{shop}") as application:
+        application.handler("job")(noop_handler)
+        assert application.init()
+        yield application
+    assert header_pragmas(shop) == before
 
 
 def query(path: Path, *statements: str) -> list[tuple[Any, ...]]:
@@ -54,12 +54,12 @@ def query(path: Path, *statements: str) -> list[tuple[Any, ...]]:
     return rows
 
 
-def marks(path: Path) -> tuple[int, int]:
+def header_pragmas(path: Path) -> tuple[int, int]:
     return query(path, "PRAGMA application_id")[0][0], query(path, "PRAGMA user_version")[0][0]
 
 
 @pytest.mark.promise("ledger-beside-tables")
-def test_a_ledger_moves_in_beside_the_applications_tables(app: Redrive, shop: Path) -> None:
+def test_ledger_shares_a_file_and_transactions_with_application_tables(app: Redrive, shop: Path) -> None:
     assert app.init() == []
     with contextlib.closing(sqlite3.connect(shop)) as conn:
         for total, end in ((1, conn.rollback), (2, conn.commit)):
@@ -73,31 +73,31 @@ def test_a_ledger_moves_in_beside_the_applications_tables(app: Redrive, shop: Pa
 
 
 @pytest.mark.promise("ledger-beside-tables")
-def test_the_application_goes_on_as_if_it_were_alone(app: Redrive, shop: Path) -> None:
+def test_application_collations_and_user_version_are_left_alone(app: Redrive, shop: Path) -> None:
     """Its marks, and what only it can read, are its own affair; in a file that redrive has made, too."""
-    made = shop.with_name("made.db")
-    with Redrive(f"sqlite:///{made}") as other:
-        other.init()
-    for path in (shop, made):
+    new_file = shop.with_name("made.db")
+    with Redrive(f"sqlite:///{new_file}") as new_app:
+        new_app.init()
+    for path in (shop, new_file):
         version = query(path, "PRAGMA user_version")[0][0]
         with contextlib.closing(sqlite3.connect(path)) as conn:
-            conn.create_collation("SHOP", lambda one, two: (one > two) - (one < two))
+            conn.create_collation("SHOP", lambda left, right: (left > right) - (left < right))
             conn.execute("CREATE TABLE customer (name TEXT COLLATE SHOP PRIMARY KEY)")
             conn.execute("INSERT INTO customer VALUES ('Ada')")
             conn.execute("PRAGMA user_version = 99")
             conn.commit()
-        with Redrive(f"sqlite:///{path}") as again:
-            again.handler("job")(nothing)
-            assert again.init() == []
-            assert again.enqueue("job", key=1).created
-            assert again.operations.verify().ok
+        with Redrive(f"sqlite:///{path}") as reopened:
+            reopened.handler("job")(noop_handler)
+            assert reopened.init() == []
+            assert reopened.enqueue("job", key=1).created
+            assert reopened.operations.verify().ok
         assert query(path, "PRAGMA user_version") == [(99,)]
         query(path, f"PRAGMA user_version = {version}")
 
 
 @pytest.mark.promise("ledger-beside-tables")
 @pytest.mark.parametrize(
-    ("statement", "named"),
+    ("statement", "expected_name"),
     [
         ("CREATE TABLE event (id INTEGER)", "table 'event'"),
         ("CREATE TABLE Worker (id INTEGER)", "table 'Worker'"),
@@ -107,38 +107,38 @@ def test_the_application_goes_on_as_if_it_were_alone(app: Redrive, shop: Path) -
         ("CREATE TABLE clock (at TEXT); CREATE TABLE gate (name TEXT)", "table 'clock', table 'gate'"),
     ],
 )
-def test_a_name_that_both_want_is_named_and_nothing_is_changed(shop: Path, statement: str, named: str) -> None:
+def test_name_collision_is_reported_and_changes_nothing(shop: Path, statement: str, expected_name: str) -> None:
     query(shop, statement)
     before = shop.read_bytes()
     for attempt in (Redrive(f"sqlite:///{shop}").init, lambda: opening.script(f"sqlite:///{shop}", "development")):
         with pytest.raises(Conflict) as caught:
             attempt()
         assert str(caught.value).startswith(f"ledger {shop}: ")
-        assert named in str(caught.value)
+        assert expected_name in str(caught.value)
         assert "nothing was changed" in str(caught.value.hint)
     assert shop.read_bytes() == before
     assert [path.name for path in shop.parent.iterdir()] == ["shop.db"]
 
 
 @pytest.mark.promise("ledger-beside-tables")
-def test_a_later_step_that_needs_a_name_is_checked_too(shop: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    known = migrate.migrations()
-    monkeypatch.setattr(migrate.rules, "load", lambda package: known[:2])
+def test_later_migrations_are_checked_for_name_collisions(shop: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    migrations = migrate.migrations()
+    monkeypatch.setattr(migrate.rules, "load", lambda package: migrations[:2])
     with Redrive(f"sqlite:///{shop}") as app:
         app.init()
         query(shop, "CREATE TABLE gate (id INTEGER)")
-        monkeypatch.setattr(migrate.rules, "load", lambda package: known)
+        monkeypatch.setattr(migrate.rules, "load", lambda package: migrations)
         with pytest.raises(Conflict, match="table 'gate'"):
             app.init()
         query(shop, "DROP TABLE gate")
-        assert len(app.init()) == len(known) - 2
+        assert len(app.init()) == len(migrations) - 2
 
 
-def test_the_printed_sql_does_the_same_beside_other_tables(shop: Path) -> None:
+def test_printed_migration_sql_works_in_a_shared_file(shop: Path) -> None:
     text = opening.script(f"sqlite:///{shop}", "development")
     with contextlib.closing(sqlite3.connect(shop)) as conn:
         conn.executescript(text)
-    assert marks(shop) == (0, 0)
+    assert header_pragmas(shop) == (0, 0)
     with Redrive(f"sqlite:///{shop}") as app:
         assert app.init() == []
         assert app.operations.verify().ok

@@ -14,19 +14,19 @@ from typing import Any
 import pytest
 from tests.acceptance.engine_support import (
     MS,
-    Got,
+    ReceivedRequest,
     Receiver,
     Reply,
     assert_verified,
+    attempt_outcomes,
     drain,
-    faulty,
-    opened,
+    inject_faulty_ledger,
+    loopback_policy,
     query,
-    seen,
+    running_worker,
     settings,
-    tries,
+    show_delivery,
     until,
-    working,
 )
 from tests.wording import mentions
 
@@ -46,12 +46,12 @@ ACME = Gate(GateKind.DESTINATION, "acme")
 
 
 @pytest.fixture(autouse=True)
-def heard_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def no_report_delay(monkeypatch: pytest.MonkeyPatch) -> None:
     """There is one worker: a breaker that may open does so with its next report, its last one at the latest."""
     monkeypatch.setattr(breaker, "HEARD_US", 0)
 
 
-def made(folder: Path, rules: BreakerRules = RULES, **options: Any) -> Redrive:
+def make_breaker_app(folder: Path, rules: BreakerRules = RULES, **options: Any) -> Redrive:
     settings_ = {"slots": 10, "reap_s": 0.05, "poll_s": 0.1, "drain_s": 5, **options.pop("worker", {})}
     app = Redrive(f"sqlite:///{folder / 'l.db'}", worker=WorkerSettings(breaker=rules, **settings_), **options)
     app.init()
@@ -60,16 +60,18 @@ def made(folder: Path, rules: BreakerRules = RULES, **options: Any) -> Redrive:
 
 def history(app: Redrive, gate: Gate = ACME) -> list[tuple[str, str]]:
     """What happened to a gate and why, oldest first."""
-    return [(what, why) for _, _, what, why in reversed(app.ledger.read_sync(lambda tx: gates.history(tx, gate)))]
+    return [
+        (event, reason) for _, _, event, reason in reversed(app.ledger.read_sync(lambda tx: gates.history(tx, gate)))
+    ]
 
 
-def whats(app: Redrive, gate: Gate = ACME) -> list[str]:
-    return [what for what, _ in history(app, gate)]
+def breaker_events(app: Redrive, gate: Gate = ACME) -> list[str]:
+    return [event for event, _ in history(app, gate)]
 
 
-def jobs(app: Redrive, count: int, destination: str = "acme", handler: str = "job") -> list[str]:
+def enqueue_to_destination(app: Redrive, count: int, destination: str = "acme", handler: str = "job") -> list[str]:
     specs = [JobSpec(handler, n, key=(destination, n), destination=destination) for n in range(count)]
-    return [one.delivery_id for one in app.enqueue_many(specs)]
+    return [job.delivery_id for job in app.enqueue_many(specs)]
 
 
 def attempts_at(app: Redrive, destination: str) -> list[int]:
@@ -80,9 +82,9 @@ def attempts_at(app: Redrive, destination: str) -> list[int]:
 
 
 @pytest.mark.promise("breaker-counts-answers")
-def test_effects_that_are_committed_with_their_outcome_count_as_successes(tmp_path: Path) -> None:
+def test_close_in_successes_close_the_breaker(tmp_path: Path) -> None:
     """A handler that closes in its own transaction tells the engine nothing else: its destination works."""
-    with made(tmp_path) as app:
+    with make_breaker_app(tmp_path) as app:
         broken = True
 
         @app.handler("job", policy=POLICY)
@@ -94,15 +96,17 @@ def test_effects_that_are_committed_with_their_outcome_count_as_successes(tmp_pa
                 context.complete_in(conn)
                 conn.commit()
 
-        ids = jobs(app, 8)
+        ids = enqueue_to_destination(app, 8)
 
         async def main() -> None:
             nonlocal broken
-            async with working(app):
-                await until(lambda: "opened" in whats(app))
+            async with running_worker(app):
+                await until(lambda: "opened" in breaker_events(app))
                 broken = False
-                await until(lambda: all(seen(app, one).disposition == "delivered" for one in ids))
-                await until(lambda: whats(app)[-1] == "closed")
+                await until(
+                    lambda: all(show_delivery(app, delivery_id).disposition == "delivered" for delivery_id in ids)
+                )
+                await until(lambda: breaker_events(app)[-1] == "closed")
 
         asyncio.run(main())
         event, reason = history(app)[-1]
@@ -113,8 +117,8 @@ def test_effects_that_are_committed_with_their_outcome_count_as_successes(tmp_pa
 
 
 @pytest.mark.promise("breaker-counts-answers")
-def test_what_committed_its_outcome_and_then_raised_counts_as_a_success(tmp_path: Path) -> None:
-    with made(tmp_path, BreakerRules(volume=5, share=0.1)) as app:
+def test_handler_that_raises_after_close_in_counts_as_a_success(tmp_path: Path) -> None:
+    with make_breaker_app(tmp_path, BreakerRules(volume=5, share=0.1)) as app:
 
         @app.handler("job", policy=POLICY)
         def job(context: Context, payload: int) -> None:
@@ -124,65 +128,73 @@ def test_what_committed_its_outcome_and_then_raised_counts_as_a_success(tmp_path
                 conn.commit()
             raise RuntimeError("too late")
 
-        ids = jobs(app, 10)
-        calls = faulty(app).calls
+        ids = enqueue_to_destination(app, 10)
+        calls = inject_faulty_ledger(app).calls
         drain(app)
         assert "claim" in calls
         assert "close_attempts" not in calls, "what is on the ledger is not recorded again"
-        assert {seen(app, one).disposition for one in ids} == {"delivered"}
+        assert {show_delivery(app, delivery_id).disposition for delivery_id in ids} == {"delivered"}
         assert query(app, "SELECT sum(attempts) FROM worker_minute") == [(10,)]
         assert history(app) == []
 
 
 @pytest.mark.promise("breaker-opens-at-its-share")
-def test_a_destination_that_fails_keeps_no_other_back(tmp_path: Path) -> None:
-    with made(tmp_path, BreakerRules(volume=5, open_us=3_600_000_000, open_most_us=3_600_000_000)) as app:
+def test_open_breaker_does_not_block_other_destinations(tmp_path: Path) -> None:
+    with make_breaker_app(tmp_path, BreakerRules(volume=5, open_us=3_600_000_000, open_most_us=3_600_000_000)) as app:
 
         @app.handler("job", policy=POLICY)
         async def job(context: Context, payload: int) -> None:
             if context.destination == "acme":
                 raise RuntimeError("down")
 
-        poor, fine = jobs(app, 10), jobs(app, 10, "fine")
+        failing, healthy = enqueue_to_destination(app, 10), enqueue_to_destination(app, 10, "fine")
 
         async def main() -> None:
-            async with working(app):
-                await until(lambda: "opened" in whats(app))
+            async with running_worker(app):
+                await until(lambda: "opened" in breaker_events(app))
                 await asyncio.sleep(0.2)  # what was under way ends
                 before = attempts_at(app, "acme")
-                more = [
-                    one.delivery_id
-                    for one in app.enqueue_many([JobSpec("job", n, key=n, destination="fine") for n in range(20)])
+                later_ids = [
+                    enqueued.delivery_id
+                    for enqueued in app.enqueue_many([JobSpec("job", n, key=n, destination="fine") for n in range(20)])
                 ]
-                await until(lambda: all(seen(app, one).disposition == "delivered" for one in [*fine, *more]))
+                await until(
+                    lambda: all(
+                        show_delivery(app, delivery_id).disposition == "delivered"
+                        for delivery_id in [*healthy, *later_ids]
+                    )
+                )
                 assert attempts_at(app, "acme") == before, "waiting costs no attempt"
 
         asyncio.run(main())
-        ((what, why),) = history(app)
-        assert what == "opened"
-        assert "attempts failed within 30 s" in why
-        assert {seen(app, one).disposition for one in poor} == {"waiting"}
+        ((event, reason),) = history(app)
+        assert event == "opened"
+        assert "attempts failed within 30 s" in reason
+        assert {show_delivery(app, delivery_id).disposition for delivery_id in failing} == {"waiting"}
         assert_verified(app)
 
 
 @pytest.mark.promise("told-to-wait", "paced-by-answers")
 @pytest.mark.full
-def test_a_receiver_that_takes_so_many_a_second_gets_all_of_them_at_its_pace(tmp_path: Path) -> None:
+def test_adaptive_rate_limit_delivers_everything_to_a_throttling_receiver(tmp_path: Path) -> None:
     """It answers 429 to the rest, and does not say when to come back."""
-    most, began, taken = 25, time.monotonic(), Counter[int]()
+    max_per_second, started_at, per_second = 25, time.monotonic(), Counter[int]()
     lock = threading.Lock()
 
-    def answer(got: Got, number: int) -> Reply:
+    def respond(request: ReceivedRequest, number: int) -> Reply:
         with lock:
-            second = int(time.monotonic() - began)
-            taken[second] += 1
-            return 200 if taken[second] <= most else 429
+            second = int(time.monotonic() - started_at)
+            per_second[second] += 1
+            return 200 if per_second[second] <= max_per_second else 429
 
-    with Receiver(answer) as receiver, made(tmp_path, address_policy=opened(receiver.port)) as app:
+    with (
+        Receiver(respond) as receiver,
+        make_breaker_app(tmp_path, address_policy=loopback_policy(receiver.port)) as app,
+    ):
         app.destinations.add("a", settings(receiver.url("/a"), secrets=(), policy=Policy(max_attempts=2, base="1ms")))
         ids = [app.publish("order.paid", n, event_id=n).deliveries[0] for n in range(100)]
         drain(app)
-        assert {seen(app, one).disposition for one in ids} == {"delivered"}
+        assert {show_delivery(app, delivery_id).disposition for delivery_id in ids} == {"delivered"}
         assert len(receiver.got) < 200
         assert_verified(app)
 
@@ -190,29 +202,36 @@ def test_a_receiver_that_takes_so_many_a_second_gets_all_of_them_at_its_pace(tmp
 @pytest.mark.promise("credential-refused")
 @pytest.mark.parametrize("status", [401, 403, 407])
 @pytest.mark.full_except("403")
-def test_a_refused_credential_keeps_the_others_back_until_it_is_mended(
+def test_rejected_credential_opens_the_breaker_until_it_is_fixed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, status: int
 ) -> None:
     monkeypatch.setenv("ACME_TOKEN", "Bearer old")
 
-    def answer(got: Got, number: int) -> Reply:
-        return 200 if got.headers["authorization"] == "Bearer new" else status
+    def respond(request: ReceivedRequest, number: int) -> Reply:
+        return 200 if request.headers["authorization"] == "Bearer new" else status
 
-    with Receiver(answer) as receiver, made(tmp_path, address_policy=opened(receiver.port)) as app:
-        wanted = settings(receiver.url("/a"), secrets=(), policy=POLICY, headers=(("Authorization", "env:ACME_TOKEN"),))
-        acme = app.destinations.add("acme", wanted)
+    with (
+        Receiver(respond) as receiver,
+        make_breaker_app(tmp_path, address_policy=loopback_policy(receiver.port)) as app,
+    ):
+        acme_settings = settings(
+            receiver.url("/a"), secrets=(), policy=POLICY, headers=(("Authorization", "env:ACME_TOKEN"),)
+        )
+        acme = app.destinations.add("acme", acme_settings)
         gate = Gate(GateKind.DESTINATION, acme.destination_id)
         ids = [app.publish("order.paid", n, event_id=n).deliveries[0] for n in range(60)]
 
         async def main() -> None:
-            async with working(app):
-                await until(lambda: "opened" in whats(app, gate))
-                first = next(one for one in ids if seen(app, one).attempt)
-                named = "rejected: Authorization from env:ACME_TOKEN"
-                await until(lambda: named in Insight(app.ledger).why(first).text)  # unless it is the one that tries
-                assert named in history(app, gate)[0][1]
+            async with running_worker(app):
+                await until(lambda: "opened" in breaker_events(app, gate))
+                first = next(delivery_id for delivery_id in ids if show_delivery(app, delivery_id).attempt)
+                reason = "rejected: Authorization from env:ACME_TOKEN"
+                await until(lambda: reason in Insight(app.ledger).why(first).text)  # unless it is the one that tries
+                assert reason in history(app, gate)[0][1]
                 monkeypatch.setenv("ACME_TOKEN", "Bearer new")
-                await until(lambda: all(seen(app, one).disposition == "delivered" for one in ids))
+                await until(
+                    lambda: all(show_delivery(app, delivery_id).disposition == "delivered" for delivery_id in ids)
+                )
 
         asyncio.run(main())
         assert not app.operations.dead_letters().items
@@ -220,14 +239,14 @@ def test_a_refused_credential_keeps_the_others_back_until_it_is_mended(
 
 
 @pytest.mark.promise("breakers-switched-off")
-def test_switched_off_breakers_never_open(tmp_path: Path) -> None:
-    with made(tmp_path, BreakerRules(enabled=False, volume=1)) as app:
+def test_disabled_breaker_never_opens(tmp_path: Path) -> None:
+    with make_breaker_app(tmp_path, BreakerRules(enabled=False, volume=1)) as app:
 
         @app.handler("job", policy=Policy(max_attempts=3, base="1ms", cap="2ms"))
         async def job(context: Context, payload: int) -> None:
             raise RuntimeError("down")
 
-        jobs(app, 20)
+        enqueue_to_destination(app, 20)
         drain(app)
         assert len(app.operations.dead_letters(limit=50).items) == 20
         assert history(app) == []
@@ -236,24 +255,24 @@ def test_switched_off_breakers_never_open(tmp_path: Path) -> None:
 @pytest.mark.promise("breaker-counts-answers")
 @pytest.mark.parametrize("kind", ["retry", "refused"])
 @pytest.mark.full_except("refused")
-def test_what_says_nothing_of_a_destinations_health_opens_nothing(tmp_path: Path, kind: str) -> None:
-    answers: dict[str, Reply] = {"retry": 429, "refused": 404}
+def test_429_and_404_responses_do_not_open_the_breaker(tmp_path: Path, kind: str) -> None:
+    responses: dict[str, Reply] = {"retry": 429, "refused": 404}
     policy = Policy(max_attempts=3, base="1ms", cap="2ms", max_age=2_000 * MS)
-    with Receiver(lambda got, number: answers[kind]) as receiver:
+    with Receiver(lambda request, number: responses[kind]) as receiver:
         rules = BreakerRules(volume=1, share=0.01)
-        with made(tmp_path, rules, address_policy=opened(receiver.port)) as app:
-            one = app.destinations.add("a", settings(receiver.url("/a"), secrets=(), policy=policy))
+        with make_breaker_app(tmp_path, rules, address_policy=loopback_policy(receiver.port)) as app:
+            destination = app.destinations.add("a", settings(receiver.url("/a"), secrets=(), policy=policy))
             for n in range(10):
                 app.publish("order.paid", {}, event_id=n)
             drain(app)
             assert len(app.operations.dead_letters(limit=50).items) == 10
-            assert "opened" not in whats(app, Gate(GateKind.DESTINATION, one.destination_id))
+            assert "opened" not in breaker_events(app, Gate(GateKind.DESTINATION, destination.destination_id))
 
 
 @pytest.mark.promise("breaker-counts-answers")
-def test_payloads_that_a_handler_refuses_open_no_breaker_for_the_others(tmp_path: Path) -> None:
+def test_rejected_payloads_do_not_open_the_breaker(tmp_path: Path) -> None:
     """As docs/limits.md says: by raising Permanent or Retry, or by naming the exceptions that mean it."""
-    with made(tmp_path, BreakerRules(volume=1, share=0.01)) as app:
+    with make_breaker_app(tmp_path, BreakerRules(volume=1, share=0.01)) as app:
 
         @app.handler("job", policy=POLICY, outcomes={KeyError: Permanent()})
         async def job(context: Context, payload: str) -> None:
@@ -265,67 +284,72 @@ def test_payloads_that_a_handler_refuses_open_no_breaker_for_the_others(tmp_path
                 raise Retry
 
         bad = [
-            JobSpec("job", what, key=(what, n), destination="acme") for what in ("named", "raised") for n in range(5)
+            JobSpec("job", bad_payload, key=(bad_payload, n), destination="acme")
+            for bad_payload in ("named", "raised")
+            for n in range(5)
         ]
         app.enqueue_many([*bad, JobSpec("job", "again", key=1, destination="acme")])
         fine = app.enqueue("job", "fine", key=1, tenant="other", destination="acme")
         drain(app)
         assert len(app.operations.dead_letters(limit=50).items) == len(bad)
-        assert seen(app, fine.delivery_id).disposition == "delivered"
+        assert show_delivery(app, fine.delivery_id).disposition == "delivered"
         assert history(app) == []
 
 
 # --- blocks
 
 
-def test_what_has_not_started_at_a_credentials_other_destinations_goes_back_too(
+def test_429_defers_unsent_requests_in_the_same_credential_scope(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """One destination of the credential answers 429 while requests to another have no connection yet."""
-    told = asyncio.Event()
+    throttled = asyncio.Event()
     send = Sender.send
 
-    async def slow(sender: Sender, request: Any) -> Any:
+    async def slow_send(sender: Sender, request: Any) -> Any:
         path = request._wire.split(b" ")[1]
-        if path == b"/b" and not told.is_set():
-            await told.wait()
+        if path == b"/b" and not throttled.is_set():
+            await throttled.wait()
             await asyncio.sleep(0.3)  # not given back, it would be sent now
-        seen_ = await send(sender, request)
+        observation = await send(sender, request)
         if path == b"/a":
-            told.set()
-        return seen_
+            throttled.set()
+        return observation
 
-    monkeypatch.setattr(Sender, "send", slow)
+    monkeypatch.setattr(Sender, "send", slow_send)
 
-    def answer(got: Got, number: int) -> Reply:
+    def respond(received: ReceivedRequest, number: int) -> Reply:
         return (429, {"Retry-After": "1"}, b"") if number == 1 else 200
 
-    with Receiver(answer) as receiver, made(tmp_path, address_policy=opened(receiver.port)) as app:
+    with (
+        Receiver(respond) as receiver,
+        make_breaker_app(tmp_path, address_policy=loopback_policy(receiver.port)) as app,
+    ):
         for name in "ab":
-            given = settings(
+            shared_settings = settings(
                 receiver.url(f"/{name}"), secrets=(), credential_scope="vendor", event_types=(f"{name}.x",)
             )
-            app.destinations.add(name, given)
-        slow_ones = [app.publish("b.x", {}, event_id=n).deliveries[0] for n in range(3)]
+            app.destinations.add(name, shared_settings)
+        slow_ids = [app.publish("b.x", {}, event_id=n).deliveries[0] for n in range(3)]
         app.publish("a.x", {}, event_id="a")
         drain(app)
-        first, *rest = receiver.got
+        first, *later = receiver.got
         assert first.path == "/a"
-        assert len(rest) == 4
-        assert min(got.at for got in rest) - first.at >= 1.0
-        for one in slow_ones:
-            assert tries(app, one) == [("delivered", "ok")], "going back cost no attempt"
+        assert len(later) == 4
+        assert min(received.at for received in later) - first.at >= 1.0
+        for delivery_id in slow_ids:
+            assert attempt_outcomes(app, delivery_id) == [("delivered", "ok")], "going back cost no attempt"
             kinds = [kind for (kind,) in query(app, "SELECT kind FROM transition WHERE category = 'throttled'")]
             assert kinds == ["deferred"] * 3
         assert_verified(app)
 
 
 @pytest.mark.full
-def test_a_block_is_no_longer_than_the_policy_lets_a_target_ask(tmp_path: Path) -> None:
+def test_block_duration_is_capped_by_retry_after_cap(tmp_path: Path) -> None:
     """A target that asks for an hour under a policy that grants 300 ms: soon tried again, by this worker too."""
     calls: list[float] = []
     policy = Policy(max_attempts=5, base="1ms", cap="2ms", retry_after_cap="300ms")
-    with made(tmp_path) as app:
+    with make_breaker_app(tmp_path) as app:
 
         @app.handler("job", policy=policy)
         async def job(context: Context, payload: int) -> None:
@@ -333,17 +357,17 @@ def test_a_block_is_no_longer_than_the_policy_lets_a_target_ask(tmp_path: Path) 
             if len(calls) == 1:
                 raise Retry("1h", block=True)
 
-        (one,) = jobs(app, 1)
+        (delivery_id,) = enqueue_to_destination(app, 1)
         drain(app)
-        assert seen(app, one).disposition == "delivered"
+        assert show_delivery(app, delivery_id).disposition == "delivered"
         assert 0.3 <= calls[1] - calls[0] < 15
 
 
 # --- figures
 
 
-def test_a_worker_reports_what_it_did_even_at_its_end(tmp_path: Path) -> None:
-    with made(tmp_path) as app:
+def test_worker_flushes_its_statistics_on_exit(tmp_path: Path) -> None:
+    with make_breaker_app(tmp_path) as app:
 
         @app.handler("job", policy=POLICY)
         async def job(context: Context, payload: int) -> None:

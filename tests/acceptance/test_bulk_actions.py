@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from starlette.testclient import TestClient
 from tests.acceptance.cli_rig import ok, run, until
-from tests.acceptance.console_rig import BUSY, HOUR, INVALID, SECOND, UNSURE, Night, night
+from tests.acceptance.console_rig import BUSY, HOUR, INVALID, SECOND, UNSURE, ConsoleRig, console_rig
 
 from redrive import Policy
 from redrive.api import Api
@@ -28,31 +28,31 @@ CONFIRM = ("--reason", "fixed", "--yes")
 
 
 @pytest.fixture
-def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Night]:
+def testbed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ConsoleRig]:
     monkeypatch.chdir(tmp_path)
     Path("redrive.toml").write_text("recovery.approve_discard_over = 2")
-    with night(tmp_path / "ledger.db", approve_discard_over=2) as made:
-        made.destination("crm", policy=SLOW)
-        yield made
-        assert made.app.operations.verify().problems == ()
+    with console_rig(tmp_path / "ledger.db", approve_discard_over=2) as console:
+        console.destination("crm", policy=SLOW)
+        yield console
+        assert console.app.operations.verify().problems == ()
 
 
 @pytest.fixture
-def address(here: Night) -> Iterator[str]:
-    server = AsgiServer(Api(here.app), "127.0.0.1", 0, only=True)
+def address(testbed: ConsoleRig) -> Iterator[str]:
+    server = AsgiServer(Api(testbed.app), "127.0.0.1", 0, only=True)
     yield server.address
     server.close()
 
 
 @pytest.fixture
-def cli(here: Night, address: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def cli(testbed: ConsoleRig, address: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Point the CLI at the REST API, so that it uses the test's clock and also exercises the client."""
     monkeypatch.setenv("REDRIVE_LEDGER", address)
-    monkeypatch.setenv("REDRIVE_TOKEN", here.token("ann"))
+    monkeypatch.setenv("REDRIVE_TOKEN", testbed.token("ann"))
 
 
-def states(here: Night, ids: list[str]) -> list[str]:
-    return [here.app.operations.show(one).disposition for one in ids]
+def states(rig: ConsoleRig, ids: list[str]) -> list[str]:
+    return [rig.app.operations.show(delivery_id).disposition for delivery_id in ids]
 
 
 def submit(browser: TestClient, page: Any, **fields: str) -> Any:
@@ -63,19 +63,19 @@ def submit(browser: TestClient, page: Any, **fields: str) -> Any:
 
 
 @pytest.mark.usefixtures("cli")
-def test_cli_previews_confirms_and_retries(here: Night) -> None:
-    ids = here.publish(3)
-    here.work(BUSY)
+def test_cli_previews_confirms_and_retries(testbed: ConsoleRig) -> None:
+    ids = testbed.publish(3)
+    testbed.work(BUSY)
     hint = ok("replay", "--destination", "crm")
     assert "redrive retry --destination crm" in hint.out + hint.err
     assert re.search(r"is due (now|in \d|\d)", ok("retry", ids[0]).out)
     assert ok("retry", "--destination", "crm", "-o", "json").json["count"] == 3
     assert run("retry", "--destination", "crm", "--reason", "fixed", "-o", "json").error["param"] == "yes"
-    assert here.work() == 0
-    here.app.operations.pausing.hold(ids[2], reason="checking")
+    assert testbed.work() == 0
+    testbed.app.operations.pausing.hold(ids[2], reason="checking")
     assert run("retry", "--destination", "crm", *CONFIRM).code == 5
-    here.desk.pass_time(SECOND)
-    assert here.work() == 2
+    testbed.desk.pass_time(SECOND)
+    assert testbed.work() == 2
 
 
 @pytest.mark.usefixtures("cli")
@@ -86,36 +86,36 @@ def test_an_empty_selection_is_an_error(command: str) -> None:
 
 
 @pytest.mark.usefixtures("cli")
-def test_ids_come_from_a_file_or_stdin(here: Night) -> None:
-    dead = here.publish(3)
-    here.work(INVALID)
-    waiting = here.publish(3)
+def test_ids_come_from_a_file_or_stdin(testbed: ConsoleRig) -> None:
+    dead = testbed.publish(3)
+    testbed.work(INVALID)
+    waiting = testbed.publish(3)
     Path("ids.txt").write_text("\r\n".join(waiting[:2]), encoding="utf-16")
     ok("delivery", "cancel", "@ids.txt", *CONFIRM)
-    assert states(here, waiting) == ["cancelled", "cancelled", "waiting"]
+    assert states(testbed, waiting) == ["cancelled", "cancelled", "waiting"]
     assert ok("replay", "-", "-o", "json", stdin="\n".join(dead)).json["selected"] == 3
     assert run("dead", "discard", "-", *CONFIRM, "-o", "json", stdin="\n".join(dead)).error["param"] == "approval"
-    ok("dead", "approve-discard", *dead, *CONFIRM, env={"REDRIVE_TOKEN": here.token("bob", Role.APPROVER)})
+    ok("dead", "approve-discard", *dead, *CONFIRM, env={"REDRIVE_TOKEN": testbed.token("bob", Role.APPROVER)})
     discarded = ok("dead", "discard", "-", *CONFIRM, stdin="\n".join(dead))
     assert "crm: 3" in discarded.out + discarded.err
-    assert here.app.operations.dead_letters().items == []
+    assert testbed.app.operations.dead_letters().items == []
 
 
 @pytest.mark.usefixtures("cli")
-def test_resend_reads_ids_from_a_file_and_stdin(here: Night) -> None:
-    ids = here.publish(4)
-    here.work()
+def test_resend_reads_ids_from_a_file_and_stdin(testbed: ConsoleRig) -> None:
+    ids = testbed.publish(4)
+    testbed.work()
     Path("ids.txt").write_text("\n".join(ids[:2]))
     assert ok("resend", "@ids.txt", "-", "-o", "json", stdin=ids[2]).json["selected"] == 3
 
 
-def test_an_approval_covers_one_selection_for_other_users_until_it_expires(here: Night, address: str) -> None:
-    here.publish(3)
-    here.work(INVALID)
+def test_an_approval_covers_one_selection_for_other_users_until_it_expires(testbed: ConsoleRig, address: str) -> None:
+    testbed.publish(3)
+    testbed.work(INVALID)
     selection = Selection(DeadLetterFilter(tenant="acme"))
     with (
-        Client(address, here.token("ann", Role.OPERATOR)) as ann,
-        Client(address, here.token("bob", Role.APPROVER)) as bob,
+        Client(address, testbed.token("ann", Role.OPERATOR)) as ann,
+        Client(address, testbed.token("bob", Role.APPROVER)) as bob,
     ):
 
         def assert_refused(client: Client) -> None:
@@ -126,34 +126,34 @@ def test_an_approval_covers_one_selection_for_other_users_until_it_expires(here:
             ann.dead_letters.approve_discard(selection, reason="agreed")
         bob.dead_letters.approve_discard(selection, reason="agreed")
         assert_refused(bob)
-        here.publish()
-        here.work(INVALID)
+        testbed.publish()
+        testbed.work(INVALID)
         assert_refused(ann)
         bob.dead_letters.approve_discard(selection, reason="agreed")
-        here.desk.pass_time(3 * HOUR)
+        testbed.desk.pass_time(3 * HOUR)
         assert_refused(ann)
         bob.dead_letters.approve_discard(selection, reason="agreed")
         assert ann.dead_letters.discard(selection, reason="test data") == 4
 
 
-def test_console_cancels_only_previewed_deliveries_of_its_tenant(here: Night) -> None:
-    here.destination("bank", "zoe")
-    ids = here.publish(2) + here.publish(tenant="zoe")
-    browser = here.browser("ann", Role.OPERATOR, ["acme"])
+def test_console_cancels_only_previewed_deliveries_of_its_tenant(testbed: ConsoleRig) -> None:
+    testbed.destination("bank", "zoe")
+    ids = testbed.publish(2) + testbed.publish(tenant="zoe")
+    browser = testbed.browser("ann", Role.OPERATOR, ["acme"])
     assert "seen-count" not in browser.get("/bulk?action=cancel&state=waiting&apply=selected").text
     assert browser.get("/bulk", params={"action": "cancel", "row": ids}).status_code == 404
     preview = browser.get("/bulk?action=cancel&state=waiting&apply=matching")
-    here.desk.pass_time(SECOND)
-    ids += here.publish()
+    testbed.desk.pass_time(SECOND)
+    ids += testbed.publish()
     assert submit(browser, preview).status_code == 200
-    assert states(here, ids) == ["cancelled", "cancelled", "waiting", "waiting"]
+    assert states(testbed, ids) == ["cancelled", "cancelled", "waiting", "waiting"]
 
 
-def test_console_previews_a_large_retry_in_the_background(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_console_previews_a_large_retry_in_the_background(testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bulk, "QUICK", 2)
-    here.publish(3)
-    here.work(BUSY)
-    browser = here.browser("ann", Role.OPERATOR)
+    testbed.publish(3)
+    testbed.work(BUSY)
+    browser = testbed.browser("ann", Role.OPERATOR)
     (link,) = re.findall(r'href="(/bulk/retry[^"]*)"', browser.get("/redrives/new?tenant=acme").text)
     url = browser.get(html.unescape(link)).url
     assert "task" in url.params
@@ -162,74 +162,74 @@ def test_console_previews_a_large_retry_in_the_background(here: Night, monkeypat
     assert submit(browser, browser.get(url)).url.params["retried"] == "3"
 
 
-def test_console_replays_rows_and_discards_the_rest_with_approval(here: Night) -> None:
-    ids = here.publish(5)
-    here.work(INVALID)
-    ann, bob = here.browser("ann", Role.OPERATOR), here.browser("bob", Role.APPROVER)
+def test_console_replays_rows_and_discards_the_rest_with_approval(testbed: ConsoleRig) -> None:
+    ids = testbed.publish(5)
+    testbed.work(INVALID)
+    ann, bob = testbed.browser("ann", Role.OPERATOR), testbed.browser("bob", Role.APPROVER)
     submit(ann, ann.get("/bulk", params={"action": "replay", "row": ids[:2]}))
-    here.release()
-    assert states(here, ids) == ["delivered"] * 2 + ["dead"] * 3
+    testbed.release()
+    assert states(testbed, ids) == ["delivered"] * 2 + ["dead"] * 3
     preview = ann.get("/bulk?action=discard&state=dead&apply=matching")
     assert submit(ann, preview).status_code == 403
-    later = here.publish()
-    here.work(INVALID)
+    later = testbed.publish()
+    testbed.work(INVALID)
     assert submit(bob, submit(bob, bob.get(preview.url))).status_code == 409, "the approver cannot also discard"
     submit(ann, ann.get(preview.url))
-    assert [letter.delivery for letter in here.app.operations.dead_letters().items] == later
+    assert [dead_letter.delivery for dead_letter in testbed.app.operations.dead_letters().items] == later
 
 
-def test_all_matching_uses_the_time_that_the_list_filtered_by(here: Night) -> None:
-    old = here.publish()
-    here.desk.pass_time(2 * HOUR)
-    here.publish()
-    here.work(INVALID)
-    browser = here.browser()
+def test_all_matching_uses_the_time_that_the_list_filtered_by(testbed: ConsoleRig) -> None:
+    old = testbed.publish()
+    testbed.desk.pass_time(2 * HOUR)
+    testbed.publish()
+    testbed.work(INVALID)
+    browser = testbed.browser()
     submit(browser, browser.get("/bulk?action=discard&state=all&since=1h&apply=matching"))
-    assert [letter.delivery for letter in here.app.operations.dead_letters().items] == old
+    assert [dead_letter.delivery for dead_letter in testbed.app.operations.dead_letters().items] == old
 
 
-def test_console_previews_and_discards_only_dead_letters_of_its_tenant(here: Night) -> None:
-    here.destination("bank", "zoe")
-    here.publish(tenant="zoe")
-    others = here.publish()
-    here.work(INVALID)
-    browser = here.browser("zoe", Role.OPERATOR, ["zoe"])
+def test_console_previews_and_discards_only_dead_letters_of_its_tenant(testbed: ConsoleRig) -> None:
+    testbed.destination("bank", "zoe")
+    testbed.publish(tenant="zoe")
+    other_tenant_ids = testbed.publish()
+    testbed.work(INVALID)
+    browser = testbed.browser("zoe", Role.OPERATOR, ["zoe"])
     preview = browser.get("/bulk?action=discard&state=dead&apply=matching")
     assert ("bank" in preview.text, "crm" in preview.text) == (True, False)
     submit(browser, preview)
-    assert [letter.delivery for letter in here.app.operations.dead_letters().items] == others
+    assert [dead_letter.delivery for dead_letter in testbed.app.operations.dead_letters().items] == other_tenant_ids
 
 
-def test_console_corrects_a_payload(here: Night) -> None:
-    here.destination("bank", "zoe")
-    (dead,) = here.publish(tenant="zoe")
-    here.work(UNSURE)
-    browser, path = here.browser("ann", Role.OPERATOR), f"/deliveries/{dead}/correct"
+def test_console_corrects_a_payload(testbed: ConsoleRig) -> None:
+    testbed.destination("bank", "zoe")
+    (dead,) = testbed.publish(tenant="zoe")
+    testbed.work(UNSURE)
+    browser, path = testbed.browser("ann", Role.OPERATOR), f"/deliveries/{dead}/correct"
     assert path in browser.get(f"/deliveries/{dead}").text
     assert '{"n":1}' not in html.unescape(browser.get(path).text)
     assert '{"n":1}' in html.unescape(browser.post(path, data={"load": ""}).text)
-    assert here.app.audit.list(limit=1).items[0].entry.target == dead
+    assert testbed.app.audit.list(limit=1).items[0].entry.target == dead
     form = {"payload": '{\r\n"n": "</textarea>"}', "reason": "typo"}
     unchecked = browser.post(path, data=form)
     assert (unchecked.status_code, unchecked.text.count("</textarea>")) == (409, 1)
     assert browser.post(path, data={**form, "payload": "{", "settled": "on"}).status_code == 422
     created = browser.post(path, data={**form, "settled": "on"}).url.path.rpartition("/")[2]
-    assert here.app.operations.payload(created)[1] == b'{\n"n": "</textarea>"}'
+    assert testbed.app.operations.payload(created)[1] == b'{\n"n": "</textarea>"}'
 
 
 @pytest.mark.parametrize("name", ["key", "scope", "tenant", "destination", "handler"])
-def test_console_filters_by_the_literal_value_all(here: Night, name: str) -> None:
-    other: dict[str, Any] = {"handler": "export", "key": "one", "policy": SLOW, "allow_unknown": True}
-    ids = [here.app.enqueue(**job).delivery_id for job in (other, {**other, "key": "two", name: "all"})]
-    browser = here.browser()
+def test_console_filters_by_the_literal_value_all(testbed: ConsoleRig, name: str) -> None:
+    base_job: dict[str, Any] = {"handler": "export", "key": "one", "policy": SLOW, "allow_unknown": True}
+    ids = [testbed.app.enqueue(**job).delivery_id for job in (base_job, {**base_job, "key": "two", name: "all"})]
+    browser = testbed.browser()
     submit(browser, browser.get(f"/bulk?action=cancel&state=all&category=all&apply=matching&{name}=all"))
-    assert states(here, ids) == ["waiting", "cancelled"]
+    assert states(testbed, ids) == ["waiting", "cancelled"]
 
 
-def test_overview_offers_a_retry_only_while_deliveries_wait(here: Night) -> None:
-    here.publish(6)
+def test_overview_offers_a_retry_only_while_deliveries_wait(testbed: ConsoleRig) -> None:
+    testbed.publish(6)
     for offered in (True, True, False):
-        here.desk.pass_time(HOUR)
-        here.work(BUSY)
-        page = here.browser().get("/").text
+        testbed.desk.pass_time(HOUR)
+        testbed.work(BUSY)
+        page = testbed.browser().get("/").text
         assert ("Pause crm" in page, "/bulk/retry" in page) == (True, offered)

@@ -7,87 +7,90 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.acceptance.cleanup_rig import AT, POLICY, SWEEP, Shop, work
-from tests.acceptance.cli_rig import environment, finished, ok, run, spawn, until
+from tests.acceptance.cleanup_rig import AT, POLICY, SWEEP, Shop, run_worker
+from tests.acceptance.cli_rig import environment, ok, run, spawn, until, wait_for_exit
 from tests.services.needs import required
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("sqlite")
-def test_what_is_old_goes_and_what_any_case_holds_stays(shop: Shop) -> None:
+def test_sweep_deletes_expired_rows_and_keeps_held_ones(shop: Shop) -> None:
     old, young = shop.add("acme", 200, 5), shop.add("acme", 100, 5)
-    other, whole = shop.add("other", 200, 3), shop.add("held", 300, 4)
+    other_notes, held_notes = shop.add("other", 200, 3), shop.add("held", 300, 4)
     first, second = shop.place("acme", old[0]), shop.place("acme", old[0])
-    shop.place("acme", other[0])  # another tenant's case
+    shop.place("acme", other_notes[0])  # another tenant's case
     shop.place("held", None)
     shop.release(first)
     assert "nothing was deleted" in ok("sweep", "plan", "notes", "--at", AT).out
     planned = ok("sweep", "plan", "notes", "--at", AT, "-o", "json").json["items"]
-    assert {one["tenant"]: (one["eligible"], one["held"]) for one in planned} == {
+    assert {row["tenant"]: (row["eligible"], row["held"]) for row in planned} == {
         "acme": (5, 1),
         "held": (4, 4),
         "other": (3, 0),
     }
     assert len(shop.notes()) == 17
     assert ok("sweep", "run", "notes", "--at", AT, "-o", "json").json["partitions"] == 3
-    work()
-    assert shop.notes() == {old[0], *young, *whole}
+    run_worker()
+    assert shop.notes() == {old[0], *young, *held_notes}
     report = ok("sweep", "report", SWEEP, "-o", "json").json
     assert (report["deleted"], report["held"], report["done"]) == (7, 5, 3)
-    assert {one["tenant"]: one["state"] for one in report["tenants"]} == {
+    assert {row["tenant"]: row["state"] for row in report["tenants"]} == {
         "acme": "done",
         "held": "held",
         "other": "done",
     }
     shop.release(second)
-    again = ok("sweep", "run", "notes", "--at", AT, "-o", "json").json
-    assert again["id"] == SWEEP
-    work()
+    rerun = ok("sweep", "run", "notes", "--at", AT, "-o", "json").json
+    assert rerun["id"] == SWEEP
+    run_worker()
     assert old[0] in shop.notes(), "a sweep that has ended deletes nothing more"
-    everybody = shop.place(None, None)
+    global_hold = shop.place(None, None)
     ok("sweep", "run", "notes", "--at", "2026-08-21T02:00:01Z")
-    work()
-    assert shop.notes() == {old[0], *young, *whole}, "a case about every tenant holds everything"
-    shop.release(everybody)
+    run_worker()
+    assert shop.notes() == {old[0], *young, *held_notes}, "a case about every tenant holds everything"
+    shop.release(global_hold)
     ok("sweep", "run", "notes", "--at", "2026-08-21T02:00:02Z")
-    work()
-    assert shop.notes() == {*young, *whole}
+    run_worker()
+    assert shop.notes() == {*young, *held_notes}
 
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize(
-    ("tenants", "each", "batch", "kills"), [(4, 100, 20, 1), pytest.param(200, 1000, 250, 8, marks=pytest.mark.full)]
+    ("tenants", "rows_each", "batch", "kills"),
+    [(4, 100, 20, 1), pytest.param(200, 1000, 250, 8, marks=pytest.mark.full)],
 )
 @pytest.mark.full
-def test_no_row_goes_while_it_is_held_whatever_is_killed(
-    shop: Shop, tenants: int, each: int, batch: int, kills: int
+def test_held_rows_survive_while_workers_are_killed(
+    shop: Shop, tenants: int, rows_each: int, batch: int, kills: int
 ) -> None:
     shop.settings(f"{POLICY}batch = {batch}\n")
-    old = {f"t{number}": shop.add(f"t{number}", 200, each) for number in range(tenants)}
+    old = {f"t{number}": shop.add(f"t{number}", 200, rows_each) for number in range(tenants)}
     young = shop.add("t0", 100, 20)
     ok("sweep", "run", "notes", "--at", AT)
-    with shop.holding(old) as tried:
+    with shop.holding(old) as hold_log:
         for kill in range(1, kills + 1):
             worker = spawn("worker", "--until-idle", cwd=shop.folder)
-            until(lambda left=tenants * each * (1 - kill / (kills + 2)): shop.count("note") < left, 120)
+            until(lambda threshold=tenants * rows_each * (1 - kill / (kills + 2)): shop.count("note") < threshold, 120)
             worker.kill()
             worker.communicate()
-        assert finished(spawn("worker", "--until-idle", cwd=shop.folder), 600).code == 0
-    assert tried.lost == set()
-    assert len(tried.held) > 10
-    left = shop.notes()
-    assert set(young) <= left
-    assert left - set(young) <= tried.held
+        assert wait_for_exit(spawn("worker", "--until-idle", cwd=shop.folder), 600).code == 0
+    assert hold_log.lost == set()
+    assert len(hold_log.held) > 10
+    remaining = shop.notes()
+    assert set(young) <= remaining
+    assert remaining - set(young) <= hold_log.held
     receipts = sum(row.deleted for row in shop.rows("redrive_receipt"))
     partitions = shop.rows("redrive_partition")
-    assert receipts == sum(row.deleted for row in partitions) == tenants * each + len(young) - len(left)
-    assert {row.tenant: row.held for row in partitions} == {tenant: len(left & set(ids)) for tenant, ids in old.items()}
+    assert receipts == sum(row.deleted for row in partitions) == tenants * rows_each + len(young) - len(remaining)
+    assert {row.tenant: row.held for row in partitions} == {
+        tenant: len(remaining & set(ids)) for tenant, ids in old.items()
+    }
     ok("sweep", "run", "notes", "--at", "2026-08-21T02:00:01Z")
     ok("worker", "--until-idle")
     assert shop.notes() == set(young)
 
 
-ADMITS = """
+MEMORY_SCRIPT = """
 import re, tomllib
 from datetime import datetime
 from pathlib import Path
@@ -104,16 +107,21 @@ with Redrive(settings["ledger"], cleanup=settings["cleanup"]) as app:
 
 @pytest.mark.full
 @pytest.mark.promise("sweep-one-set")
-def test_a_sweep_of_many_partitions_is_admitted_in_as_much_memory_as_one_of_few(shop: Shop) -> None:
+def test_sweep_start_memory_does_not_grow_with_partition_count(shop: Shop) -> None:
     required("Linux")  # the peak of getrusage would include the memory of this process
     shop.add_tenants([f"early{number:05}" for number in range(20_000)], 700)
     shop.add_tenants([f"late{number:05}" for number in range(40_000)], 200)
-    done = subprocess.run(
-        [sys.executable, "-c", ADMITS], env=environment(), capture_output=True, text=True, check=True, timeout=600
+    process = subprocess.run(
+        [sys.executable, "-c", MEMORY_SCRIPT],
+        env=environment(),
+        capture_output=True,
+        text=True,
+        check=True,
+        timeout=600,
     )
     # The first one fills caches, which have a size that they keep.
-    _, (few, before), (many, after) = (map(int, line.split()) for line in done.stdout.splitlines())
-    assert (few, many) == (20_000, 60_000)
+    _, (small, before), (large, after) = (map(int, line.split()) for line in process.stdout.splitlines())
+    assert (small, large) == (20_000, 60_000)
     assert after <= 1.1 * before, "KiB"
 
 
@@ -123,14 +131,17 @@ def test_a_schedule_begins_sweeps(shop: Shop) -> None:
     shop.add("acme", 200, 3)
     ok("schedule", "run", "nightly", "--at", AT)
     for _ in range(2):
-        work()
+        run_worker()
     assert shop.notes() == set()
     assert ok("sweep", "report", SWEEP, "-o", "json").json["deleted"] == 3
-    found = ok("delivery", "list", "-o", "json").json["items"]
-    assert sorted((one["handler"], one["destination"]) for one in found) == [("cleanup", "notes"), ("sweep", "notes")]
+    deliveries = ok("delivery", "list", "-o", "json").json["items"]
+    assert sorted((delivery["handler"], delivery["destination"]) for delivery in deliveries) == [
+        ("cleanup", "notes"),
+        ("sweep", "notes"),
+    ]
 
 
-def test_without_the_tables_it_says_what_to_do(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sweep_without_its_tables_suggests_retention_install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
     ok("init")
@@ -138,11 +149,11 @@ def test_without_the_tables_it_says_what_to_do(tmp_path: Path, monkeypatch: pyte
     assert (refused.code, "redrive retention install" in refused.err) == (2, True)
 
 
-def test_a_database_that_cannot_be_opened_is_said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unopenable_database_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
     ok("init")
     shop.settings(POLICY + 'database = "sqlite:///missing.db"\n')
-    for words in (("retention", "install"), ("sweep", "plan", "notes"), ("sweep", "list")):
-        refused = run(*words)
+    for command in (("retention", "install"), ("sweep", "plan", "notes"), ("sweep", "list")):
+        refused = run(*command)
         assert (refused.code, "swept database: unable to open" in refused.err) == (1, True)

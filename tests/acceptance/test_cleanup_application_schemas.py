@@ -34,12 +34,12 @@ def db(url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sw
     monkeypatch.chdir(tmp_path)
     Path("redrive.toml").write_text(f'ledger = "{url}"\n')
     ok("init")
-    made = Swept.at(url, tmp_path)
-    yield made
-    made.engine.dispose()
+    swept = Swept.at(url, tmp_path)
+    yield swept
+    swept.engine.dispose()
 
 
-def adopt(db: Swept, table: str, **changes: str) -> None:
+def apply_suggested_policy(db: Swept, table: str, **changes: str) -> None:
     """Create the suggested indexes and configure the suggested policy, with some options replaced by TOML values."""
     policy = ok("retention", "suggest", table).out
     db.do(*re.findall(r"CREATE INDEX[^;]+", policy.replace(" CONCURRENTLY", "")))
@@ -65,8 +65,8 @@ def values(db: Swept, table: str, column: str = "id") -> list[object]:
 @pytest.mark.full
 def test_a_partitioned_table_expires_on_its_own_and_as_a_child(db: Swept) -> None:
     db.do(*BOOKINGS)
-    adopt(db, "charge")
-    adopt(db, "booking", children='[{ table = "charge", column = "booking_id" }]')
+    apply_suggested_policy(db, "charge")
+    apply_suggested_policy(db, "booking", children='[{ table = "charge", column = "booking_id" }]')
     sweep("booking")
     assert (values(db, "booking"), values(db, "charge")) == ([2, 4], [20, 40])
     sweep("charge")
@@ -77,7 +77,7 @@ def test_a_partitioned_table_expires_on_its_own_and_as_a_child(db: Swept) -> Non
 @pytest.mark.full
 def test_a_partition_that_lacks_the_foreign_key_still_keeps_its_parents(db: Swept) -> None:
     db.do(*BOOKINGS)
-    adopt(db, "booking")
+    apply_suggested_policy(db, "booking")
     sweep("booking")
     assert (values(db, "booking"), values(db, "charge")) == ([1, 2, 4], [10, 20, 40])
 
@@ -86,7 +86,7 @@ def test_a_partition_that_lacks_the_foreign_key_still_keeps_its_parents(db: Swep
 @pytest.mark.full
 def test_a_single_partition_can_be_a_child(db: Swept) -> None:
     db.do(*BOOKINGS, "ALTER TABLE charge_new ADD FOREIGN KEY (booking_id) REFERENCES booking")
-    adopt(db, "booking", children='[{ table = "charge_old", column = "booking_id" }]')
+    apply_suggested_policy(db, "booking", children='[{ table = "charge_old", column = "booking_id" }]')
     sweep("booking")
     assert (values(db, "booking"), values(db, "charge")) == ([2, 4], [20, 40])
 
@@ -99,8 +99,8 @@ def test_django_style_sessions_and_log(db: Swept) -> None:
         f"INSERT INTO login VALUES ('expired', {OLD}), ('live', {NEW})",
         f"INSERT INTO edit VALUES (1, {OLD}, 1), (2, {OLD}, 3), (3, {NEW}, 1)",
     )
-    adopt(db, "login")
-    adopt(db, "edit", where='"kind <> 3"')
+    apply_suggested_policy(db, "login")
+    apply_suggested_policy(db, "edit", where='"kind <> 3"')
     sweep("login")
     sweep("edit")
     assert (values(db, "login", "token"), values(db, "edit")) == (["live"], [2, 3])
@@ -118,7 +118,7 @@ def test_rails_style_polymorphic_children_and_holds(db: Swept) -> None:
         "INSERT INTO uploads VALUES (10, 'Post', 1), (11, 'User', 1), (20, 'Post', 2), (30, 'Post', 3)",
         "INSERT INTO disputes VALUES ('Post', 1, 'settled'), ('User', 1, 'open'), ('Post', 2, 'open')",
     )
-    adopt(
+    apply_suggested_policy(
         db,
         "posts",
         holds="""{ table = "disputes", object = "subject_id", where = "subject_type = 'Post' AND status = 'open'" }""",
@@ -138,7 +138,7 @@ def test_prisma_style_cascades_reach_a_join_table_but_not_a_live_subfolder(db: S
         """INSERT INTO "Card" VALUES (1, 'old'), (2, 'parent'), (3, 'live')""",
         'INSERT INTO "_CardToLabel" VALUES (1, 2), (2, 1), (3, 1)',
     )
-    adopt(db, "Folder")
+    apply_suggested_policy(db, "Folder")
     sweep("folder")
     assert values(db, "Folder") == ["live", "parent"]
     assert values(db, "Card") == values(db, "_CardToLabel", "A") == [2, 3]

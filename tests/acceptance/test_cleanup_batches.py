@@ -23,34 +23,34 @@ def test_rows_receipt_and_completion_marker_are_one_transaction(shop: Shop) -> N
     notes = shop.add("acme", 200, 3)
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app:
         app.sweeps.run("notes")
-        (part,) = shop.rows("redrive_partition")
+        (partition,) = shop.rows("redrive_partition")
         rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
         rows = target.rows(rule)
         with suppress(ConnectionError), target.writing() as db:
-            done = take(db, rows, rule, part.delivery, 1, 10, lambda: 7)
+            batch = take(db, rows, rule, partition.delivery, 1, 10, lambda: 7)
             raise ConnectionError  # before it is committed
-        assert (done.deleted, done.result) == (3, "done")
-        assert (shop.notes(), shop.rows("redrive_partition")) == (set(notes), [part])
+        assert (batch.deleted, batch.result) == (3, "done")
+        assert (shop.notes(), shop.rows("redrive_partition")) == (set(notes), [partition])
         assert shop.rows("redrive_receipt") == []
 
 
 @pytest.mark.promise("sweep-reads-each-row-once")
-def test_a_batch_goes_on_where_the_one_before_ended(shop: Shop) -> None:
+def test_batch_resumes_from_the_previous_cursor(shop: Shop) -> None:
     notes = shop.add("acme", 200, 5)[::-1]  # the oldest first
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app:
         app.sweeps.run("notes")
-        (part,) = shop.rows("redrive_partition")
+        (partition,) = shop.rows("redrive_partition")
         rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
         for last in (notes[1], notes[3], None):
             with target.writing() as db:
-                take(db, target.rows(rule), rule, part.delivery, 1, 2, lambda: 7)
-            ((cursor, result),) = [(one.cursor, one.result) for one in shop.rows("redrive_partition")]
+                take(db, target.rows(rule), rule, partition.delivery, 1, 2, lambda: 7)
+            ((cursor, result),) = [(row.cursor, row.result) for row in shop.rows("redrive_partition")]
             assert (cursor and int(cursor[1]), result) == (last, None if last else "done")
 
 
 @pytest.mark.promise("sweep-gives-way")
 @pytest.mark.full
-def test_batches_take_about_as_long_as_they_are_meant_to(shop: Shop) -> None:
+def test_batch_size_adapts_to_the_target_duration(shop: Shop) -> None:
     sizes: list[int] = []
 
     def delete(db: sa.Connection, keys: Any) -> None:
@@ -70,18 +70,18 @@ def test_batches_take_about_as_long_as_they_are_meant_to(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-gives-way")
-def test_who_places_a_hold_waits_for_a_batch_and_not_for_the_partition(shop: Shop) -> None:
-    begun, batches, placed = threading.Event(), 0, list[int]()
+def test_placing_a_hold_waits_for_one_batch_not_the_whole_partition(shop: Shop) -> None:
+    started, batches, placed = threading.Event(), 0, list[int]()
 
     def delete(db: sa.Connection, keys: Any) -> None:
         nonlocal batches
         batches += 1
-        begun.set()
+        started.set()
         time.sleep(0.05)
         db.execute(sa.delete(shop.note).where(shop.note.c.id.in_(list(map(int, keys)))))
 
     def hold() -> None:
-        begun.wait(20)
+        started.wait(20)
         shop.place("acme", None)
         placed.append(batches)
 
@@ -99,7 +99,7 @@ def test_who_places_a_hold_waits_for_a_batch_and_not_for_the_partition(shop: Sho
 
 
 @pytest.mark.full_except("sqlite")
-def test_the_plan_that_is_shown_is_the_batchs_own_and_goes_by_the_index(shop: Shop) -> None:
+def test_explain_shows_the_batch_query_using_the_index(shop: Shop) -> None:
     shop.add("acme", 200, 3000)
     shop.do("ANALYZE")
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "batch": 50}}) as app:

@@ -48,21 +48,21 @@ def test_batch_size_settles_without_overshooting(per_call_s: float, per_row_s: f
 
 @pytest.mark.promise("sweep-function")
 def test_no_timeout_releases_the_guard_while_a_function_runs(shop: Shop) -> None:
-    seen = []
+    calls = []
 
     def remove(db: sa.Connection, keys: Any) -> None:
         idle_timeout = db.scalar(sa.text("SHOW idle_in_transaction_session_timeout"))
         with suppress(sa.exc.OperationalError):
             db.execute(sa.text("LOCK TABLE attachment"))  # exceeds the lock timeout
-        seen.append((len(keys), idle_timeout, guard_locks(shop, granted=True)))
+        calls.append((len(keys), idle_timeout, guard_locks(shop, granted=True)))
 
     shop.add("acme", 200, 100)
     shop.do("CREATE TABLE attachment ()")
-    with Redrive(shop.url, cleanup={"notes": {**NOTES, "function": remove}}) as app, shop.engine.begin() as other:
+    with Redrive(shop.url, cleanup={"notes": {**NOTES, "function": remove}}) as app, shop.engine.begin() as blocker:
         app.sweeps.run("notes")
-        other.execute(sa.text("LOCK TABLE attachment"))
+        blocker.execute(sa.text("LOCK TABLE attachment"))
         app.run(burst=True)
-    assert seen[0] == (10, "0", 1)
+    assert calls[0] == (10, "0", 1)
     assert len(shop.notes()) == 100
 
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 from tests.acceptance.cleanup_rig import AT, DUE, SWEEP, Shop
-from tests.acceptance.cli_rig import finished, ok, spawn
+from tests.acceptance.cli_rig import ok, spawn, wait_for_exit
 
 from redrive import Redrive
 from redrive.errors import InvalidInput
@@ -31,10 +31,10 @@ YEAR = datetime(2026, 1, 1, tzinfo=UTC)
 @pytest.mark.parametrize("own_function", [False, True])
 @pytest.mark.full_except("sqlite-True", "postgres-False")
 def test_a_sweep_has_the_partitions_that_a_function_yields(shop: Shop, own_function: bool) -> None:
-    asked: list[datetime] = []
+    cutoffs: list[datetime] = []
 
     def divide(db: sa.Connection, before: datetime) -> Iterator[dict[str, Any]]:
-        asked.append(before)
+        cutoffs.append(before)
         if db.dialect.name == "postgresql":  # it may ask another system what to yield
             assert db.scalar(sa.text("SHOW idle_in_transaction_session_timeout")) == "10min"
         names = db.scalars(sa.select(shop.note.c.tenant_id).distinct().order_by(shop.note.c.tenant_id)).all()
@@ -46,16 +46,16 @@ def test_a_sweep_has_the_partitions_that_a_function_yields(shop: Shop, own_funct
 
     (border,) = shop.add("acme", (DUE - YEAR).days, 1)
     shop.do(f"UPDATE note SET created_at = '2026-01-01 00:00:00.000000' WHERE id = {border}")
-    early, late, left = shop.add("acme", 300, 5), shop.add("acme", 200, 1), shop.add("left-out", 300, 1)
+    early, late, excluded = shop.add("acme", 300, 5), shop.add("acme", 200, 1), shop.add("left-out", 300, 1)
     held, young = shop.add("other", 300, 2)[:1], shop.add("other", 100, 1)
     shop.place("other", held[0])
     policy = {**NOTES, "divide": divide, "partition": 2, **({"function": delete} if own_function else {})}
     with Redrive(shop.url, cleanup={"notes": policy}) as app:
-        assert [(one.tenant, one.eligible, one.held) for one in app.sweeps.plan("notes", DUE)] == [
+        assert [(row.tenant, row.eligible, row.held) for row in app.sweeps.plan("notes", DUE)] == [
             ("acme", 7, 0),
             ("other", 2, 1),
         ]
-        asked.clear()
+        cutoffs.clear()
         app.sweeps.run("notes", DUE)
         app.sweeps.cancel(SWEEP, reason="wait")
         app.run(burst=True)
@@ -63,12 +63,14 @@ def test_a_sweep_has_the_partitions_that_a_function_yields(shop: Shop, own_funct
         app.sweeps.resume(SWEEP)
         assert app.sweeps.run("notes", DUE).partitions == 6
         app.run(burst=True)
-        found = {one.tenant: (one.state, one.deleted, one.held) for one in app.sweeps.tenants(SWEEP)}
-        assert [one.tenant for one in app.sweeps.tenants(SWEEP, after="acme")] == ["other"]
-        accepted = {one.id: one.key for one in app.operations.search(limit=100).items if one.disposition != "no_op"}
-    assert [one.isoformat() for one in asked] == ["2026-02-22T02:00:00+00:00"], "it is asked once for each sweep"
-    assert shop.notes() == {*held, *young, *left}
-    assert (len(early), len(late), found) == (5, 1, {"acme": ("done", 7, 0), "other": ("done", 1, 1)})
+        results = {row.tenant: (row.state, row.deleted, row.held) for row in app.sweeps.tenants(SWEEP)}
+        assert [row.tenant for row in app.sweeps.tenants(SWEEP, after="acme")] == ["other"]
+        accepted = {view.id: view.key for view in app.operations.search(limit=100).items if view.disposition != "no_op"}
+    assert [cutoff.isoformat() for cutoff in cutoffs] == ["2026-02-22T02:00:00+00:00"], (
+        "it is asked once for each sweep"
+    )
+    assert shop.notes() == {*held, *young, *excluded}
+    assert (len(early), len(late), results) == (5, 1, {"acme": ("done", 7, 0), "other": ("done", 1, 1)})
     assert set(accepted) <= {row.delivery for row in shop.rows("redrive_partition")}
     keys = {key.removeprefix(f"{SWEEP}/") for key in accepted.values()}
     assert {"early/1", "early+2/1", "early+3/1", "late/1"} <= keys
@@ -76,7 +78,7 @@ def test_a_sweep_has_the_partitions_that_a_function_yields(shop: Shop, own_funct
 
 @pytest.mark.promise("sweep-divided")
 @pytest.mark.full
-def test_a_mistake_of_the_function_is_named_and_no_sweep_begins(tmp_path: Path, monkeypatch: Any) -> None:
+def test_invalid_divide_result_is_reported_and_starts_no_sweep(tmp_path: Path, monkeypatch: Any) -> None:
     monkeypatch.chdir(tmp_path)
     shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
     ok("init")
@@ -84,7 +86,7 @@ def test_a_mistake_of_the_function_is_named_and_no_sweep_begins(tmp_path: Path, 
     good = {"tenant": "acme", "key": "all"}
     yielded: list[Any] = []
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "divide": lambda db, before: yielded[-1]}}) as app:
-        for wrong, said in (
+        for partitions, message in (
             (None, "iterable"),
             ([good, {"tenant": "acme"}], "with tenant;"),
             ([{**good, "until_at": YEAR}], "key, tenant, until_at"),
@@ -98,10 +100,10 @@ def test_a_mistake_of_the_function_is_named_and_no_sweep_begins(tmp_path: Path, 
             ([good, {**good, "key": "late", "since": YEAR}], "late of acme, which overlaps"),
             ([{**good, "key": str(n % 1001)} for n in range(1002)], "yielded 0 of acme twice"),
         ):
-            yielded.append(wrong)
+            yielded.append(partitions)
             with pytest.raises(InvalidInput) as raised:
                 app.sweeps.run("notes", DUE)
-            assert said in raised.value.message
+            assert message in raised.value.message
         assert (shop.count("redrive_sweep"), shop.count("redrive_partition")) == (0, 0)
         yielded.append([good])
         assert app.sweeps.run("notes", DUE).partitions == 1
@@ -110,7 +112,7 @@ def test_a_mistake_of_the_function_is_named_and_no_sweep_begins(tmp_path: Path, 
 
 @pytest.mark.promise("sweep-divided")
 @pytest.mark.full
-def test_what_a_function_yielded_stays_one_set_whatever_is_killed(shop: Shop) -> None:
+def test_divide_runs_once_even_if_the_sweep_start_is_killed(shop: Shop) -> None:
     module = f"divided_{shop.engine.name}"  # one is imported once in a process
     (shop.folder / f"{module}.py").write_text(
         "import uuid\nfrom redrive import Redrive\n"
@@ -121,16 +123,16 @@ def test_what_a_function_yielded_stays_one_set_whatever_is_killed(shop: Shop) ->
     )
     shop.settings("", f'app = "{module}:app"\n')
     begin = ("sweep", "run", "notes", "--at", AT)
-    assert finished(spawn(*begin, cwd=shop.folder, REDRIVE_FAILPOINT="enqueue.after_commit:1")).code == -9
+    assert wait_for_exit(spawn(*begin, cwd=shop.folder, REDRIVE_FAILPOINT="enqueue.after_commit:1")).code == -9
     ok(*begin)
     assert (shop.folder / "asked").read_text() == "x"
-    accepted = {one["id"] for one in ok("delivery", "list", "--all", "-o", "jsonl").lines}
+    accepted = {delivery["id"] for delivery in ok("delivery", "list", "--all", "-o", "jsonl").lines}
     assert accepted == {row.delivery for row in shop.rows("redrive_partition")}
     assert len(accepted) == 1100
 
 
 @pytest.mark.promise("sweep-divided")
-def test_the_pages_example_works(tmp_path: Path, monkeypatch: Any) -> None:
+def test_documented_divide_example_works(tmp_path: Path, monkeypatch: Any) -> None:
     monkeypatch.chdir(tmp_path)
     engine = sa.create_engine(f"sqlite:///{tmp_path}/shop.db")
     with engine.begin() as db:

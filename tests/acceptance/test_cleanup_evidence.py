@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 import sqlalchemy as sa
-from tests.acceptance.cleanup_rig import AT, POLICY, SWEEP, Shop, work
+from tests.acceptance.cleanup_rig import AT, POLICY, SWEEP, Shop, run_worker
 from tests.acceptance.cli_rig import ok, run
 from tests.wording import mentions
 
@@ -22,16 +22,16 @@ def digest(secret: str, rows: Any) -> str:
 
 
 @pytest.mark.promise("sweep-receipts")
-@pytest.mark.parametrize("more", ["", 'anonymise = ["body"]\n'])
+@pytest.mark.parametrize("extra_toml", ["", 'anonymise = ["body"]\n'])
 @pytest.mark.full_except("sqlite-")
-def test_receipts_have_an_hmac_of_the_ids_which_nobody_guesses_without_the_key(shop: Shop, more: str) -> None:
+def test_receipts_store_a_keyed_hmac_of_the_row_ids(shop: Shop, extra_toml: str) -> None:
     shop.do("ALTER TABLE note ADD COLUMN body TEXT", "CREATE TABLE line (id INTEGER PRIMARY KEY, note INTEGER)")
     shop.do("CREATE INDEX line_note ON line (note)")
     notes = shop.add("acme", 200, 12)
     shop.do("UPDATE note SET body = 'x'")
-    shop.settings(POLICY + more)
+    shop.settings(POLICY + extra_toml)
     ok("sweep", "run", "notes", "--at", AT)
-    work()
+    run_worker()
     (receipt,), (sweep,) = shop.rows("redrive_receipt"), shop.rows("redrive_sweep")
     assert receipt.ids == digest(sweep.secret, notes)
     listed = ",".join(sorted(map(str, notes)))
@@ -45,7 +45,7 @@ def test_receipts_have_an_hmac_of_the_ids_which_nobody_guesses_without_the_key(s
 
 @pytest.mark.promise("sweep-report")
 @pytest.mark.full
-def test_a_report_has_the_versions_of_policy_and_holds_the_failures_and_the_time(shop: Shop) -> None:
+def test_report_includes_policy_and_hold_versions_failures_and_duration(shop: Shop) -> None:
     shop.do("CREATE TABLE note_line (id INTEGER PRIMARY KEY, note_id INTEGER)")
     shop.refuse_notes_with_lines()
     shop.do("CREATE INDEX note_line_note ON note_line (note_id)")
@@ -58,78 +58,78 @@ def test_a_report_has_the_versions_of_policy_and_holds_the_failures_and_the_time
     shop.release(shop.place(None, None))
     shop.place("acme", acme[1])
     ok("sweep", "run", "notes", "--at", AT)
-    work()
+    run_worker()
     report = ok("sweep", "report", SWEEP, "-o", "json").json
     version = report["policy_version"]
-    told = {one["tenant"]: one for one in report["tenants"]}
+    by_tenant = {row["tenant"]: row for row in report["tenants"]}
     assert report["duration_us"] is None, "a dead letter is not done"
     names = ("eligible", "deleted", "held", "failed", "remaining", "policy_version", "hold_version")
-    assert [told["acme"][name] for name in names] == [3, 2, 1, 0, 0, version, 6]
-    assert [told["northgate"][name] for name in names[:5]] == [4, 3, 0, 1, 1]
+    assert [by_tenant["acme"][name] for name in names] == [3, 2, 1, 0, 0, version, 6]
+    assert [by_tenant["northgate"][name] for name in names[:5]] == [4, 3, 0, 1, 1]
     table = ok("sweep", "report", SWEEP).out
     assert all(word in table for word in ("FAILED", "HOLD VERSION", "TOOK", version, "in progress"))
     shop.do("DELETE FROM note_line")
-    run("replay", told["northgate"]["delivery"], "--reason", "its lines are gone", "--yes", "--wait", "0s")
-    work()
+    run("replay", by_tenant["northgate"]["delivery"], "--reason", "its lines are gone", "--yes", "--wait", "0s")
+    run_worker()
     report = ok("sweep", "report", SWEEP, "-o", "json").json
     assert report["duration_us"] > 0
-    assert [(one["failed"], one["hold_version"]) for one in report["tenants"]] == [(0, 6), (0, 2)]
-    assert all(one["took_us"] > 0 for one in report["tenants"])
+    assert [(row["failed"], row["hold_version"]) for row in report["tenants"]] == [(0, 6), (0, 2)]
+    assert all(row["took_us"] > 0 for row in report["tenants"])
     assert "; took " in ok("sweep", "report", SWEEP).out
     page = shop.folder / "report.html"
-    for wrong in ("/nonexist/report.html", "."):
-        ran = run("sweep", "report", SWEEP, "--html", wrong)
-        assert (ran.code, f"{wrong} cannot be written" in ran.err) == (2, True), ran.err
+    for bad_path in ("/nonexist/report.html", "."):
+        result = run("sweep", "report", SWEEP, "--html", bad_path)
+        assert (result.code, f"{bad_path} cannot be written" in result.err) == (2, True), result.err
     ok("sweep", "report", SWEEP, "--html", str(page))
     assert '<td role="cell" class="n" data-of="hold version">6</td>' in page.read_text()
     assert all(word in page.read_text() for word in ("<dt>Duration</dt>", version, ">Failed</th>"))
 
 
 @pytest.mark.promise("sweep-report")
-def test_held_rows_are_told_of_what_waits_and_of_what_was_cancelled(shop: Shop) -> None:
+def test_report_counts_held_rows_for_waiting_and_cancelled_sweeps(shop: Shop) -> None:
     notes = shop.add("acme", 200, 5)
     for note in notes[:2]:
         shop.place("acme", note)
     ok("sweep", "run", "notes", "--at", AT)
 
-    def told() -> list[Any]:
+    def summary() -> list[Any]:
         report = ok("sweep", "report", SWEEP, "-o", "json").json
         (tenant,) = report["tenants"]
         return [tenant["state"], report["held"], *(tenant[name] for name in ("eligible", "held", "remaining"))]
 
-    assert told() == ["waiting", 2, 5, 2, 3]
+    assert summary() == ["waiting", 2, 5, 2, 3]
     assert "2 held" in ok("sweep", "report", SWEEP).out
     ok("sweep", "cancel", SWEEP, "--reason", "wait")
-    work()
-    assert told() == ["cancelled", 2, 5, 2, 3]
+    run_worker()
+    assert summary() == ["cancelled", 2, 5, 2, 3]
 
 
 @pytest.mark.promise("sweep-report")
 @pytest.mark.full_except("sqlite")
-def test_a_tenant_whose_policy_was_switched_off_midway_is_not_called_clean(shop: Shop) -> None:
+def test_policy_disabled_mid_sweep_reports_remaining_rows(shop: Shop) -> None:
     notes = shop.add("acme", 200, 3)
     shop.place("acme", notes[0])
     ok("sweep", "run", "notes", "--at", AT)
     shop.settings(POLICY + "enabled = false\n")
-    work()
-    (told,) = ok("sweep", "report", SWEEP, "-o", "json").json["tenants"]
-    assert [told[name] for name in ("state", "eligible", "held", "remaining")] == ["disabled", 3, 1, 2]
+    run_worker()
+    (tenant,) = ok("sweep", "report", SWEEP, "-o", "json").json["tenants"]
+    assert [tenant[name] for name in ("state", "eligible", "held", "remaining")] == ["disabled", 3, 1, 2]
     assert mentions(ok("sweep", "show", SWEEP).out, "ended", "switched off", "1 partition")
     page = shop.folder / "report.html"
     ok("sweep", "report", SWEEP, "--html", str(page))
     assert mentions(page.read_text(), "0 of 1", "disabled")
     shop.settings(POLICY.replace('"note"', '"legal_hold"').replace("created_at", "released_at"))
-    (told,) = ok("sweep", "report", SWEEP, "-o", "json").json["tenants"]
-    assert (told["eligible"], "not counted" in told["problem"]) == (0, True)
+    (tenant,) = ok("sweep", "report", SWEEP, "-o", "json").json["tenants"]
+    assert (tenant["eligible"], "not counted" in tenant["problem"]) == (0, True)
 
 
 @pytest.mark.promise("sweep-receipts")
 @pytest.mark.full
-def test_partitions_that_were_removed_are_found(shop: Shop) -> None:
+def test_verify_detects_missing_partitions(shop: Shop) -> None:
     for tenant, count in (("acme", 5), ("banks", 2), ("quay", 3)):
         shop.add(tenant, 200, count)
     ok("sweep", "run", "notes", "--at", AT)
-    work()
+    run_worker()
     assert ok("sweep", "verify", SWEEP, "-o", "json").json["deleted"] == 10
     shop.do("DELETE FROM redrive_partition WHERE tenant = 'quay'")
     partition, receipts = run("sweep", "verify", SWEEP, "-o", "json").json["problems"]
@@ -142,49 +142,49 @@ def test_partitions_that_were_removed_are_found(shop: Shop) -> None:
 
 @pytest.mark.promise("sweep-no-ops")
 @pytest.mark.full
-def test_a_tenant_that_is_gone_is_told_from_one_without_old_rows(shop: Shop) -> None:
+def test_report_distinguishes_a_deleted_tenant_from_an_empty_one(shop: Shop) -> None:
     shop.do("CREATE TABLE agency (id VARCHAR(40) PRIMARY KEY)", "INSERT INTO agency VALUES ('left'), ('quiet')")
     shop.settings(POLICY + TENANTS)
     shop.add("left", 200, 2)
     shop.add("quiet", 200, 2)
     ok("sweep", "run", "notes", "--at", AT)
     shop.do("DELETE FROM note", "DELETE FROM agency WHERE id = 'left'")
-    work()
+    run_worker()
     report = ok("sweep", "report", SWEEP, "-o", "json").json
-    assert {one["tenant"]: one["state"] for one in report["tenants"]} == {"left": "gone", "quiet": "empty"}
-    found = ok("delivery", "list", "-o", "json").json["items"]
-    assert {(one["disposition"], one["attempt"]) for one in found} == {("no_op", 1)}
+    assert {row["tenant"]: row["state"] for row in report["tenants"]} == {"left": "gone", "quiet": "empty"}
+    deliveries = ok("delivery", "list", "-o", "json").json["items"]
+    assert {(delivery["disposition"], delivery["attempt"]) for delivery in deliveries} == {("no_op", 1)}
 
 
 @pytest.mark.promise("sweep-tells-nothing-of-rows")
-def test_nothing_of_rows_credentials_or_urls_is_kept(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
-    own = {"note", "note_line", "legal_hold"}
+def test_sweep_stores_no_row_data_credentials_or_urls(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    app_tables = {"note", "note_line", "legal_hold"}
     shop.do("ALTER TABLE note ADD COLUMN body TEXT", "ALTER TABLE legal_hold ADD COLUMN reason TEXT")
     shop.do("CREATE TABLE note_line (id INTEGER PRIMARY KEY, body TEXT, note_id INTEGER)")
     shop.refuse_notes_with_lines()
     shop.do("CREATE INDEX note_line_note ON note_line (note_id)")
     with shop.engine.begin() as db:
-        at = sa.text("INSERT INTO note VALUES (:id, :tenant, '2020-01-01 00:00:00+00:00', 'planted-body')")
-        db.execute(at, [{"id": 7070001 + n, "tenant": ("acme", "northgate")[n % 2]} for n in range(8)])
+        insert = sa.text("INSERT INTO note VALUES (:id, :tenant, '2020-01-01 00:00:00+00:00', 'planted-body')")
+        db.execute(insert, [{"id": 7070001 + n, "tenant": ("acme", "northgate")[n % 2]} for n in range(8)])
     shop.do("INSERT INTO note_line VALUES (1, 'planted-line', 7070002)")
     shop.do("INSERT INTO legal_hold (id, tenant_id, note_id, reason) VALUES (1, 'acme', 7070003, 'planted-reason')")
     monkeypatch.setenv("SHOP_DATABASE", shop.url.replace("postgres@", "postgres:planted-password@"))
     shop.settings(POLICY + 'database = "env:SHOP_DATABASE"\n')
     ok("sweep", "run", "notes", "--at", AT)
-    work()
-    states = {one["tenant"]: one["state"] for one in ok("sweep", "report", SWEEP, "-o", "json").json["tenants"]}
+    run_worker()
+    states = {row["tenant"]: row["state"] for row in ok("sweep", "report", SWEEP, "-o", "json").json["tenants"]}
     assert states == {"acme": "done", "northgate": "dead"}
-    kept: dict[str, str] = {}
-    found = sa.inspect(shop.engine)
-    for schema in {*found.get_schema_names()} - {"information_schema"}:
-        for table in {*found.get_table_names(schema)} - own:
+    contents: dict[str, str] = {}
+    inspector = sa.inspect(shop.engine)
+    for schema in {*inspector.get_schema_names()} - {"information_schema"}:
+        for table in {*inspector.get_table_names(schema)} - app_tables:
             with shop.engine.begin() as db:
                 rows = db.execute(sa.select(sa.text("*")).select_from(sa.table(table, schema=schema))).all()
-            kept[table] = " ".join(
+            contents[table] = " ".join(
                 value.decode("latin-1") if isinstance(value, bytes) else str(value)
                 for value in itertools.chain.from_iterable(rows)
             )
-    assert {"delivery", "audit", "redrive_sweep", "redrive_partition", "redrive_receipt"} <= set(kept)
-    assert SWEEP in kept["redrive_partition"]
-    wrong = ("planted", "707000", "://", "SHOP_DATABASE")
-    assert {table: text for table, text in kept.items() if any(word in text for word in wrong)} == {}
+    assert {"delivery", "audit", "redrive_sweep", "redrive_partition", "redrive_receipt"} <= set(contents)
+    assert SWEEP in contents["redrive_partition"]
+    forbidden = ("planted", "707000", "://", "SHOP_DATABASE")
+    assert {table: text for table, text in contents.items() if any(word in text for word in forbidden)} == {}

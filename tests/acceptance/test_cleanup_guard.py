@@ -35,14 +35,14 @@ def batch(target: SweptDatabase, tenant: str, lock_ms: int = 30_000) -> Iterator
 
 
 @contextmanager
-def impatient(shop: Shop) -> Iterator[sa.Connection]:
+def no_wait_transaction(shop: Shop) -> Iterator[sa.Connection]:
     """Open a transaction that fails if it has to wait for a lock."""
     with shop.engine.begin() as db:
         db.execute(sa.text("SET LOCAL lock_timeout = '200ms'"))
         yield db
 
 
-def place(db: sa.Connection, tenant: str | None) -> None:
+def place_hold(db: sa.Connection, tenant: str | None) -> None:
     db.execute(sa.text("INSERT INTO legal_hold (tenant_id) VALUES (:tenant)"), {"tenant": tenant})
 
 
@@ -62,10 +62,10 @@ def advisory_locks(shop: Shop, *, granted: bool) -> int:
 
 @pytest.mark.promise("sweep-gives-way")
 def test_writers_neither_wait_for_nor_deadlock_with_each_other(shop: Shop) -> None:
-    with impatient(shop) as first, impatient(shop) as second:
+    with no_wait_transaction(shop) as first, no_wait_transaction(shop) as second:
         for one_tenant, other_tenant in (("a", "b"), ("b", "a"), (None, None)):
-            place(first, one_tenant)
-            place(second, other_tenant)
+            place_hold(first, one_tenant)
+            place_hold(second, other_tenant)
     assert shop.count("legal_hold") == 6
 
 
@@ -75,12 +75,12 @@ def test_a_batch_that_waits_for_a_long_transaction_delays_no_writer(
     shop: Shop, target: SweptDatabase, tenant: str | None
 ) -> None:
     with ThreadPoolExecutor() as pool, shop.engine.begin() as long_transaction:
-        place(long_transaction, tenant)
+        place_hold(long_transaction, tenant)
         waiting = pool.submit(visible_holds, target)
         until(lambda: advisory_locks(shop, granted=False))
-        with impatient(shop) as db:
-            place(db, "acme")
-            place(db, None)
+        with no_wait_transaction(shop) as db:
+            place_hold(db, "acme")
+            place_hold(db, None)
     assert waiting.result() == 3
 
 
@@ -114,7 +114,7 @@ def test_overlapping_writers_and_batches_exclude_each_other_and_all_progress(sho
     def write(number: int) -> None:
         while not stop.is_set():
             with shop.engine.begin() as db:
-                place(db, "acme" if number else None)
+                place_hold(db, "acme" if number else None)
                 db.execute(sa.text("SELECT pg_sleep(0.01)"))
             writes[number] += 1
 

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 import pytest
 import sqlalchemy as sa
 from tests.acceptance.cleanup_rig import AT, SWEEP, Shop
-from tests.acceptance.cli_rig import finished, ok, spawn, until
+from tests.acceptance.cli_rig import ok, spawn, until, wait_for_exit
 
 BATCH = 16
 POLICY = f"""
@@ -65,24 +65,24 @@ def place_holds(shop: Shop, kinds: dict[str, str], table: str, stop: threading.E
 
     Holds are placed one at a time, so a batch that waits for one kind cannot hide that it ignores another.
     """
-    chance, held, tried, last = random.Random(0), dict[int, str](), set[int](), None
+    rng, held, attempted, last = random.Random(0), dict[int, str](), set[int](), None
     while not stop.wait(0.002):
         # Even notes are never held, so the oldest of them shows the sweep's position.
         with shop.engine.connect().execution_options(reads=True) as db:
             position = db.scalar(sa.text("SELECT max(id) FROM note WHERE id % 2 = 0"))
         if position in (last, None):
             continue
-        note = position - chance.randrange(1, 2 * BATCH, 2)
-        if note in tried:
+        note = position - rng.randrange(1, 2 * BATCH, 2)
+        if note in attempted:
             continue
         last, kind = position, list(kinds)[len(held) % len(kinds)]
-        tried.add(note)
+        attempted.add(note)
         try:
             with shop.engine.begin() as db:
                 db.execute(sa.text(kinds[kind]), {"id": note})
                 if db.scalar(sa.text(f"SELECT count(*) FROM {table} WHERE id = :id"), {"id": note}):
                     held[note] = kind
-                    stop.wait(chance.uniform(0, 0.1))  # Let a batch reach the uncommitted hold.
+                    stop.wait(rng.uniform(0, 0.1))  # Let a batch reach the uncommitted hold.
         except sa.exc.IntegrityError:
             assert note not in shop.notes()
     return held
@@ -121,7 +121,7 @@ def sweep_with_racing_holds(shop: Shop, kinds: dict[str, str], table: str, kills
     with racing_holds(shop, kinds, table) as held:
         for _ in range(kills):
             kill_worker_mid_sweep(shop)
-        assert finished(spawn("worker", "--until-idle", cwd=shop.folder), 600).code == 0
+        assert wait_for_exit(spawn("worker", "--until-idle", cwd=shop.folder), 600).code == 0
 
     assert {held[note] for note in held.keys() - shop.notes()} == set(), "these kinds of hold were ignored"
     assert set(held.values()) == set(kinds)

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 import sqlalchemy as sa
-from tests.acceptance.cleanup_rig import AT, POLICY, SWEEP, Shop, work
+from tests.acceptance.cleanup_rig import AT, POLICY, SWEEP, Shop, run_worker
 from tests.acceptance.cli_rig import ok, run, until
 from tests.services.postgres import PostgresServer
 
@@ -34,23 +34,23 @@ NOTES: dict[str, Any] = {"table": "note", "tenant": "tenant_id", "age": "created
 def shop(database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
     """On PostgreSQL: on SQLite none of this can happen, since whoever writes is alone."""
     monkeypatch.chdir(tmp_path)
-    made = Shop(database, tmp_path)
+    postgres_shop = Shop(database, tmp_path)
     ok("init")
     ok("retention", "install")
-    yield made
-    made.engine.dispose()
+    yield postgres_shop
+    postgres_shop.engine.dispose()
 
 
 @contextmanager
-def during(shop: Shop, change: sa.Executable) -> Iterator[None]:
+def uncommitted_change(shop: Shop, change: sa.Executable) -> Iterator[None]:
     """A change that is committed only once a worker waits for it."""
     with shop.engine.connect() as db:
         db.execute(change)
-        worker = threading.Thread(target=work)
+        worker = threading.Thread(target=run_worker)
         worker.start()
         waits = sa.text("SELECT count(*) FROM pg_locks WHERE NOT granted")
-        with shop.engine.connect() as other:
-            until(lambda: other.execute(waits).scalar_one() or not worker.is_alive())
+        with shop.engine.connect() as observer:
+            until(lambda: observer.execute(waits).scalar_one() or not worker.is_alive())
             assert worker.is_alive(), "the worker did not wait for the change"
             yield
         db.commit()
@@ -58,17 +58,17 @@ def during(shop: Shop, change: sa.Executable) -> Iterator[None]:
 
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
-def test_a_hold_that_is_being_placed_is_waited_for(shop: Shop) -> None:
+def test_batch_waits_for_an_uncommitted_hold(shop: Shop) -> None:
     first, second = shop.add("acme", 200, 2)
     ok("sweep", "run", "notes", "--at", AT)
-    with during(shop, sa.insert(shop.hold).values(tenant_id="acme", note_id=first)):
+    with uncommitted_change(shop, sa.insert(shop.hold).values(tenant_id="acme", note_id=first)):
         assert shop.notes() == {first, second}
     ok("worker", "--until-idle")
     assert shop.notes() == {first}
 
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
-def test_a_hold_is_waited_for_however_its_tenant_is_spelled(shop: Shop) -> None:
+def test_batch_waits_for_a_hold_whose_tenant_differs_in_case(shop: Shop) -> None:
     shop.do(
         "CREATE EXTENSION citext",
         "ALTER TABLE note ALTER tenant_id TYPE citext",
@@ -76,7 +76,7 @@ def test_a_hold_is_waited_for_however_its_tenant_is_spelled(shop: Shop) -> None:
     )
     held, free = shop.add("Acme", 200, 2)
     ok("sweep", "run", "notes", "--at", AT)
-    with during(shop, sa.insert(shop.hold).values(tenant_id="aCME", note_id=held)):
+    with uncommitted_change(shop, sa.insert(shop.hold).values(tenant_id="aCME", note_id=held)):
         assert shop.notes() == {held, free}
     ok("worker", "--until-idle")
     assert shop.notes() == {held}
@@ -84,7 +84,7 @@ def test_a_hold_is_waited_for_however_its_tenant_is_spelled(shop: Shop) -> None:
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold", "sweep-divided")
 @pytest.mark.full
-def test_a_hold_is_waited_for_whatever_a_function_calls_its_tenant(shop: Shop) -> None:
+def test_batch_waits_for_a_hold_when_divide_spells_the_uuid_differently(shop: Shop) -> None:
     tenant = "7d444840-9dc0-11d1-b245-5ffdce74fad2"
     for table in ("note", "legal_hold"):
         shop.do(f"ALTER TABLE {table} ALTER tenant_id TYPE uuid USING NULL")
@@ -92,7 +92,7 @@ def test_a_hold_is_waited_for_whatever_a_function_calls_its_tenant(shop: Shop) -
     yielded = [{"tenant": f"{{{tenant.upper()}}}", "key": "all"}]
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "divide": lambda db, before: yielded}}) as app:
         app.sweeps.run("notes", datetime.fromisoformat(AT))
-    with during(shop, sa.text(f"INSERT INTO legal_hold VALUES (1, '{tenant}', 1)")):
+    with uncommitted_change(shop, sa.text(f"INSERT INTO legal_hold VALUES (1, '{tenant}', 1)")):
         assert shop.notes() == {1, 2}
     ok("worker", "--until-idle")
     assert shop.notes() == {1}
@@ -100,29 +100,31 @@ def test_a_hold_is_waited_for_whatever_a_function_calls_its_tenant(shop: Shop) -
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold", "sweep-fails-closed")
 @pytest.mark.parametrize(
-    ("whole", "part"),
+    ("parent_clause", "child_clause"),
     [("PARTITION BY LIST (tenant_id)", "PARTITION OF legal_hold DEFAULT"), ("", "() INHERITS (legal_hold)")],
 )
 @pytest.mark.full
-def test_a_hold_is_waited_for_that_is_placed_in_a_part_of_the_table(shop: Shop, whole: str, part: str) -> None:
+def test_batch_waits_for_a_hold_inserted_into_a_table_partition(
+    shop: Shop, parent_clause: str, child_clause: str
+) -> None:
     shop.do(
         "DROP TABLE legal_hold",
-        f"CREATE TABLE legal_hold (id int, tenant_id text, note_id int, released_at timestamptz) {whole}",
+        f"CREATE TABLE legal_hold (id int, tenant_id text, note_id int, released_at timestamptz) {parent_clause}",
         "CREATE INDEX ON legal_hold (note_id)",
     )
     ok("retention", "install")
-    shop.do(f"CREATE TABLE part {part}")
+    shop.do(f"CREATE TABLE part {child_clause}")
     assert "legal_hold lacks the triggers" in run("retention", "check").out, "the new part has none"
     ok("retention", "install")
     held, free = shop.add("acme", 200, 2)
     ok("sweep", "run", "notes", "--at", AT)
-    with during(shop, sa.text(f"INSERT INTO part VALUES (1, 'acme', {held})")):
+    with uncommitted_change(shop, sa.text(f"INSERT INTO part VALUES (1, 'acme', {held})")):
         assert shop.notes() == {held, free}
     ok("worker", "--until-idle")
     assert shop.notes() == {held}
 
 
-def test_two_may_place_holds_on_a_tenants_rows_at_once(shop: Shop) -> None:
+def test_concurrent_holds_on_one_tenant_do_not_block_each_other(shop: Shop) -> None:
     isolated = shop.engine.execution_options(isolation_level="REPEATABLE READ")
     with isolated.begin() as first:
         first.execute(sa.insert(shop.hold).values(tenant_id="acme", note_id=1))
@@ -135,17 +137,19 @@ def test_two_may_place_holds_on_a_tenants_rows_at_once(shop: Shop) -> None:
 
 @pytest.mark.promise("sweep-gives-way")
 @pytest.mark.full
-def test_a_batch_that_waits_for_a_row_gives_up_in_time_and_a_smaller_one_follows(shop: Shop) -> None:
+def test_row_lock_timeout_shrinks_the_next_batch(shop: Shop) -> None:
     notes = shop.add("acme", 200, 8)
     waits = sa.text("SELECT virtualtransaction FROM pg_locks WHERE NOT granted")
-    tries = set[str]()
+    transactions = set[str]()
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "batch": 8, "lock_timeout": "100ms"}}) as app:
         app.sweeps.run("notes")
         worker = threading.Thread(target=app.run, kwargs={"burst": True})
-        with shop.engine.connect() as db, shop.engine.connect() as seen:
+        with shop.engine.connect() as db, shop.engine.connect() as observer:
             db.execute(sa.select(shop.note).where(shop.note.c.id == notes[-1]).with_for_update())
             worker.start()
-            until(lambda: tries.update(seen.scalars(waits)) or len(tries) > 1 or not worker.is_alive())
+            until(
+                lambda: transactions.update(observer.scalars(waits)) or len(transactions) > 1 or not worker.is_alive()
+            )
             assert worker.is_alive(), "it did not wait for the row"
         worker.join()
     deleted = [row.deleted for row in shop.rows("redrive_receipt")]
@@ -154,7 +158,7 @@ def test_a_batch_that_waits_for_a_row_gives_up_in_time_and_a_smaller_one_follows
 
 @pytest.mark.promise("sweep-gives-way")
 @pytest.mark.full
-def test_a_batch_whose_statement_takes_too_long_is_followed_by_a_smaller_one(shop: Shop) -> None:
+def test_statement_timeout_shrinks_the_next_batch(shop: Shop) -> None:
     sizes: list[int] = []
 
     def delete(db: sa.Connection, keys: Any) -> None:
@@ -176,13 +180,13 @@ def test_a_row_that_is_being_renewed_stays(shop: Shop) -> None:
     first, second = shop.add("acme", 200, 2)
     ok("sweep", "run", "notes", "--at", AT)
     renewal = sa.update(shop.note).where(shop.note.c.id == first).values(created_at=datetime.fromisoformat(AT))
-    with during(shop, renewal):
+    with uncommitted_change(shop, renewal):
         pass
     ok("worker", "--until-idle")
     assert shop.notes() == {first}
     assert second not in shop.notes()
-    (part,) = shop.rows("redrive_partition")
-    assert (part.deleted, part.held) == (1, 0), "a row that was renewed is not held"
+    (partition,) = shop.rows("redrive_partition")
+    assert (partition.deleted, partition.held) == (1, 0), "a row that was renewed is not held"
 
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
@@ -193,7 +197,7 @@ def test_a_row_that_is_moved_under_a_hold_stays(shop: Shop) -> None:
     shop.place("acme", 7)
     shop.settings(POLICY.replace("object =", 'names = "customer", object ='))
     ok("sweep", "run", "notes", "--at", AT)
-    with during(shop, sa.text(f"UPDATE note SET customer = 7 WHERE id = {moved}")):
+    with uncommitted_change(shop, sa.text(f"UPDATE note SET customer = 7 WHERE id = {moved}")):
         pass
     ok("worker", "--until-idle")
     assert shop.notes() == {moved, held}
@@ -202,16 +206,16 @@ def test_a_row_that_is_moved_under_a_hold_stays(shop: Shop) -> None:
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 @pytest.mark.full
-def test_a_case_that_is_closed_behind_the_cursor_frees_its_row(shop: Shop) -> None:
+def test_hold_released_behind_the_cursor_frees_its_row(shop: Shop) -> None:
     notes = shop.add("acme", 200, 5)
-    case = shop.place("acme", notes[-1])  # the oldest one comes first
-    closed = sa.update(shop.hold).where(shop.hold.c.id == case).values(released_at=datetime.fromisoformat(AT))
+    hold_id = shop.place("acme", notes[-1])  # the oldest one comes first
+    release_hold = sa.update(shop.hold).where(shop.hold.c.id == hold_id).values(released_at=datetime.fromisoformat(AT))
     calls: list[int] = []
 
     def delete(db: sa.Connection, keys: Any) -> None:
         calls.append(len(keys))
         if len(calls) == 2:
-            db.execute(closed)
+            db.execute(release_hold)
         db.execute(sa.delete(shop.note).where(shop.note.c.id.in_(list(map(int, keys)))))
 
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "function": delete, "batch": 3}}) as app:
@@ -224,86 +228,86 @@ def test_a_case_that_is_closed_behind_the_cursor_frees_its_row(shop: Shop) -> No
 @pytest.mark.full
 def test_a_cancellation_waits_for_the_batch_that_runs(shop: Shop) -> None:
     shop.add("acme", 200, 4)
-    begun, go = threading.Event(), threading.Event()
+    started, proceed = threading.Event(), threading.Event()
 
     def delete(db: sa.Connection, keys: Any) -> None:
         db.execute(sa.delete(shop.note).where(shop.note.c.id.in_(list(map(int, keys)))))
-        begun.set()
-        assert go.wait(9)
+        started.set()
+        assert proceed.wait(9)
 
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "function": delete, "batch": 1}}) as app:
         sweep = app.sweeps.run("notes").id
         worker = threading.Thread(target=app.run, kwargs={"burst": True})
         worker.start()
-        assert begun.wait(20)
+        assert started.wait(20)
         cancel = threading.Thread(target=app.sweeps.cancel, args=(sweep,), kwargs={"reason": "now"})
         cancel.start()
         cancel.join(0.3)
         assert cancel.is_alive()
-        go.set()
+        proceed.set()
         cancel.join()
-        left = shop.notes()
+        remaining = shop.notes()
         worker.join()
-        assert shop.notes() == left
-        assert len(left) == 3
+        assert shop.notes() == remaining
+        assert len(remaining) == 3
 
 
 @contextmanager
-def meanwhile(words: str, act: Callable[[], object]) -> Iterator[None]:
+def before_statement(fragment: str, action: Callable[[], object]) -> Iterator[None]:
     """Do something else just before the first statement with these words."""
-    done: list[str] = []
+    matched: list[str] = []
 
     def before(db: Any, cursor: Any, statement: str, *_: Any) -> None:
-        if words in statement and not done:
-            done.append(statement)
-            act()
+        if fragment in statement and not matched:
+            matched.append(statement)
+            action()
 
     sa.event.listen(sa.Engine, "before_cursor_execute", before)
     try:
         yield
     finally:
         sa.event.remove(sa.Engine, "before_cursor_execute", before)
-    assert done
+    assert matched
 
 
 @pytest.mark.promise("sweep-receipts", "sweep-report")
-def test_who_verifies_or_reports_while_a_sweep_goes_on_sees_one_moment(shop: Shop) -> None:
+def test_verify_and_report_read_a_consistent_snapshot_during_a_sweep(shop: Shop) -> None:
     shop.add("acme", 200, 8)
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app:
         sweep = app.sweeps.run("notes").id
-        (part,) = shop.rows("redrive_partition")
+        (partition,) = shop.rows("redrive_partition")
         rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
         rows = target.rows(rule)
 
         def batch() -> None:
             with target.writing() as db:
-                take(db, rows, rule, part.delivery, 1, 2, lambda: 7)
+                take(db, rows, rule, partition.delivery, 1, 2, lambda: 7)
 
-        with meanwhile("FROM redrive_receipt", batch):
+        with before_statement("FROM redrive_receipt", batch):
             assert app.sweeps.verify(sweep).problems == ()
-        with meanwhile('FROM "note"', batch):
+        with before_statement('FROM "note"', batch):
             (acme,) = app.sweeps.tenants(sweep)
     assert (len(shop.notes()), acme.deleted, acme.eligible) == (4, 2, 8)
 
 
 @pytest.mark.promise("sweep-marker")
-def test_an_attempt_that_was_overtaken_deletes_nothing(shop: Shop) -> None:
+def test_attempt_with_a_stale_fence_deletes_nothing(shop: Shop) -> None:
     notes = shop.add("acme", 200, 3)
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app:
         app.sweeps.run("notes")
-        (part,) = shop.rows("redrive_partition")
+        (partition,) = shop.rows("redrive_partition")
         rule = app.sweeps.policy("notes")
         target = app.cleanup_policies.target("notes")
         rows = target.rows(rule)
         with target.writing() as db:
-            assert take(db, rows, rule, part.delivery, 2, 1, lambda: 0).deleted == 1
+            assert take(db, rows, rule, partition.delivery, 2, 1, lambda: 0).deleted == 1
         with pytest.raises(LeaseLost), target.writing() as db:
-            take(db, rows, rule, part.delivery, 1, 1, lambda: 0)
+            take(db, rows, rule, partition.delivery, 1, 1, lambda: 0)
     assert len(shop.notes()) == len(notes) - 1
 
 
 @pytest.mark.promise("sweep-waits-for-health")
-def test_what_makes_a_sweep_wait_is_read_from_the_server(shop: Shop) -> None:
+def test_health_checks_read_the_server_state(shop: Shop) -> None:
     health = {"replica_lag": "10s", "vacuum": True, "wal_backlog": 1}
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "health": health}}) as app:
         rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
@@ -332,22 +336,24 @@ def test_a_batch_reads_no_dead_rows_however_many_there_are(shop: Shop) -> None:
     shop.do("ALTER TABLE note SET (autovacuum_enabled = false)")
     shop.add("acme", 200, 2000)
     read = sa.text("SELECT pg_stat_get_xact_tuples_returned('note_age'::regclass)")
-    looked: list[int] = []
-    with Redrive(shop.url, cleanup={"notes": NOTES}) as app, shop.engine.connect() as other:
+    entries_read: list[int] = []
+    with Redrive(shop.url, cleanup={"notes": NOTES}) as app, shop.engine.connect() as old_snapshot:
         app.sweeps.run("notes")
-        (part,) = shop.rows("redrive_partition")
+        (partition,) = shop.rows("redrive_partition")
         rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
         shop.do("ANALYZE note", "ANALYZE legal_hold")
-        other.execution_options(isolation_level="REPEATABLE READ").execute(sa.select(shop.note.c.id).limit(1)).all()
+        old_snapshot.execution_options(isolation_level="REPEATABLE READ").execute(
+            sa.select(shop.note.c.id).limit(1)
+        ).all()
         for _ in range(9):  # while somebody still sees what is deleted: none of it can be forgotten
             with target.writing() as db:
-                for way in ("seqscan", "bitmapscan"):  # as on a table that is large
-                    db.execute(sa.text(f"SET LOCAL enable_{way} = off"))
+                for scan_type in ("seqscan", "bitmapscan"):  # as on a table that is large
+                    db.execute(sa.text(f"SET LOCAL enable_{scan_type} = off"))
                 before = db.scalar(read)
-                assert take(db, target.rows(rule), rule, part.delivery, 1, 200, lambda: 7).deleted == 200
-                looked.append(db.scalar(read) - before)
-    assert min(looked) >= 200
-    assert max(looked) <= 210, "entries of the index, those of dead rows too"
+                assert take(db, target.rows(rule), rule, partition.delivery, 1, 200, lambda: 7).deleted == 200
+                entries_read.append(db.scalar(read) - before)
+    assert min(entries_read) >= 200
+    assert max(entries_read) <= 210, "entries of the index, those of dead rows too"
 
 
 @pytest.mark.promise("sweep-waits-for-health")
@@ -363,14 +369,14 @@ def test_a_sweep_waits_while_its_table_is_being_vacuumed(shop: Shop) -> None:
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "health": {"vacuum": True}}}) as app:
         rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
 
-        def found() -> str | None:
+        def health_problem() -> str | None:
             with target.reading() as db:
                 return worry(db, rule)
 
-        assert found() is None
+        assert health_problem() is None
         thread = threading.Thread(target=vacuum)
         thread.start()
-        assert until(found) == "note is being vacuumed"
+        assert until(health_problem) == "note is being vacuumed"
         shop.do("SELECT pg_cancel_backend(pid) FROM pg_stat_progress_vacuum WHERE datname = current_database()")
         thread.join()
 
@@ -388,34 +394,36 @@ def test_a_sweep_waits_for_a_standby_that_is_behind(own_postgres: PostgresServer
         app.sweeps.install()
         rule, target = app.sweeps.policy("notes"), app.cleanup_policies.target("notes")
 
-        def found() -> str | None:
+        def health_problem() -> str | None:
             with target.reading() as db:
                 return worry(db, rule)
 
-        until(lambda: found() is None)
+        until(lambda: health_problem() is None)
         follower.execute("SELECT pg_wal_replay_pause()")
         shop.add("acme", 200, 3)
-        assert str(until(found)).startswith("a standby is ")
+        assert str(until(health_problem)).startswith("a standby is ")
         follower.execute("SELECT pg_wal_replay_resume()")
-        until(lambda: found() is None)
+        until(lambda: health_problem() is None)
     shop.engine.dispose()
 
 
-class Api:
+class ThrottlingApi:
     """Another system that has to be told of each tenant, and refuses some the first time."""
 
     def __init__(self, refused: int) -> None:
         self.calls: list[tuple[float, str, int]] = []
-        self._left = refused
+        self._refusals_left = refused
         outer = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_GET(self) -> None:
                 number = int(self.path[2:])
                 refuses = (
-                    number % 10 == 0 and outer._left > 0 and (self.path not in {path for _, path, _ in outer.calls})
+                    number % 10 == 0
+                    and outer._refusals_left > 0
+                    and (self.path not in {path for _, path, _ in outer.calls})
                 )
-                outer._left -= refuses
+                outer._refusals_left -= refuses
                 status = 429 if refuses else 204
                 outer.calls.append((time.monotonic(), self.path, status))
                 self.send_response(status)
@@ -435,7 +443,7 @@ class Api:
 
 
 @contextmanager
-def serving(api: Api) -> Iterator[Api]:
+def serving(api: ThrottlingApi) -> Iterator[ThrottlingApi]:
     thread = threading.Thread(target=api.server.serve_forever, kwargs={"poll_interval": 0.01})
     thread.start()
     try:
@@ -450,13 +458,13 @@ def serving(api: Api) -> Iterator[Api]:
 @pytest.mark.parametrize(
     ("tenants", "refused", "rate"), [(30, 2, 20), pytest.param(240, 24, 10, marks=pytest.mark.full)]
 )
-def test_a_sweep_that_calls_an_api_keeps_to_its_rate_and_to_retry_after(
+def test_sweep_calling_an_api_respects_its_rate_limit_and_retry_after(
     shop: Shop, tenants: int, refused: int, rate: int
 ) -> None:
     for number in range(tenants):
         shop.add(f"t{number}", 200, 1)
 
-    with serving(Api(refused)) as api:
+    with serving(ThrottlingApi(refused)) as api:
 
         def forget(db: sa.Connection, keys: Any) -> None:
             tenant = db.execute(sa.select(shop.note.c.tenant_id).where(shop.note.c.id == int(keys[0]))).scalar_one()
@@ -471,19 +479,19 @@ def test_a_sweep_that_calls_an_api_keeps_to_its_rate_and_to_retry_after(
         with Redrive(shop.url, cleanup={"notes": {**NOTES, "function": forget}}, limits=limits) as app:
             app.sweeps.run("notes", datetime.fromisoformat(AT))
             app.run(until_idle=True)
-            attempts = Counter(one.attempt for one in app.operations.search(limit=500).items)
+            attempts = Counter(view.attempt for view in app.operations.search(limit=500).items)
     assert shop.notes() == set()
     times = [at for at, _, _ in api.calls]
     assert max(Counter(int(at - times[0]) for at in times).values()) <= rate + 2
     assert Counter(status for _, _, status in api.calls) == {204: tenants, 429: refused}
     for refused_at, tenant, _ in [call for call in api.calls if call[2] == 429]:
-        again = next(at for at, one, status in api.calls if one == tenant and status == 204)
-        assert again - refused_at >= 1.0, "Retry-After is a floor"
+        retried_at = next(at for at, path, status in api.calls if path == tenant and status == 204)
+        assert retried_at - refused_at >= 1.0, "Retry-After is a floor"
     assert attempts == {1: tenants - refused, 2: refused}, "who waits because others were refused is not charged"
     assert ok("sweep", "show", SWEEP, "-o", "json").json["deleted"] == tenants
 
 
-def test_a_policy_of_the_file_takes_the_place_of_the_applications(shop: Shop) -> None:
+def test_config_file_policy_overrides_the_application_policy(shop: Shop) -> None:
     assert '"note"' in POLICY
     (shop.folder / "cleanup_shop.py").write_text(
         f"from redrive import Redrive\napp = Redrive({shop.url!r}, cleanup={{'notes': {NOTES!r}, 'more': {NOTES!r}}})\n"

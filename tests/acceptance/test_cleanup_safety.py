@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 from starlette.testclient import TestClient
-from tests.acceptance.cleanup_rig import AT, DUE, POLICY, SWEEP, Shop, work
+from tests.acceptance.cleanup_rig import AT, DUE, POLICY, SWEEP, Shop, run_worker
 from tests.acceptance.cli_rig import ok, run
-from tests.acceptance.console_rig import OWN
+from tests.acceptance.console_rig import SAME_ORIGIN
 from tests.exposition import read
 
 from redrive import Redrive
@@ -30,21 +30,21 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
     """Ten notes, of which 1 to 6 have expired, 6 and 7 are held, and 1 and 8 have lines."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("redrive.cleanup.impact.TABLE_MINIMUM", 1)
-    made = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
-    made.add("acme", 200, 6)
-    made.add("acme", -36_500, 4)
-    made.place("acme", 6)
-    made.place("acme", 7)
-    made.release(made.place("acme", 5))
-    made.do(
+    seeded_shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
+    seeded_shop.add("acme", 200, 6)
+    seeded_shop.add("acme", -36_500, 4)
+    seeded_shop.place("acme", 6)
+    seeded_shop.place("acme", 7)
+    seeded_shop.release(seeded_shop.place("acme", 5))
+    seeded_shop.do(
         "CREATE TABLE line (id INTEGER PRIMARY KEY, note_id INTEGER REFERENCES note (id))",
         "CREATE INDEX line_note ON line (note_id)",
         "INSERT INTO line (note_id) VALUES (1), (1), (1), (8)",
     )
     ok("init")
     ok("retention", "install")
-    yield made
-    made.engine.dispose()
+    yield seeded_shop
+    seeded_shop.engine.dispose()
 
 
 def application(shop: Shop, policy: str) -> Redrive:
@@ -52,7 +52,7 @@ def application(shop: Shop, policy: str) -> Redrive:
 
 
 def browser(app: Redrive) -> TestClient:
-    client = TestClient(Console(app), headers=OWN)
+    client = TestClient(Console(app), headers=SAME_ORIGIN)
     client.post("/sign-in", data={"token": app.tokens.create("ada", Role.ADMIN)[0]})
     return client
 
@@ -63,8 +63,8 @@ def test_plan_and_check_count_every_table_and_hold(shop: Shop) -> None:
     assert planned["cutoff_at"].startswith("2026-02-22T02:00")
     (checked,) = ok("retention", "check", "-o", "json").json["impacts"]
     for impact in (planned, checked):
-        assert [tuple(one.values()) for one in impact["tables"]] == [("note", 5, 10, 0.5), ("line", 3, 4, 0.75)]
-        assert [(one["open"], one["protected"]) for one in impact["holds"]] == [(2, 1)]
+        assert [tuple(table.values()) for table in impact["tables"]] == [("note", 5, 10, 0.5), ("line", 3, 4, 0.75)]
+        assert [(hold["open"], hold["protected"]) for hold in impact["holds"]] == [(2, 1)]
         assert impact["warning"] is None
     assert shop.count("note") == 10
 
@@ -84,10 +84,10 @@ def test_a_period_under_one_day_warns_in_check_plan_and_run(shop: Shop, keep: st
 def test_a_scheduled_sweep_over_max_share_waits_for_an_audited_confirmation(shop: Shop, interface: str) -> None:
     shop.settings(LIMITED + SCHEDULE)
     ok("schedule", "run", "yearly", "--at", AT)
-    work()
+    run_worker()
     assert run("schedule", "list", "--fail").code == 5
     assert run("sweep", "run", "notes", "--at", AT).code == 5
-    work()
+    run_worker()
     assert (shop.count("note"), shop.count("line")) == (10, 4)
     with application(shop, LIMITED) as app:
         if interface == "cli":
@@ -102,9 +102,9 @@ def test_a_scheduled_sweep_over_max_share_waits_for_an_audited_confirmation(shop
             assert '/confirm"' in client.get(f"/sweeps/{SWEEP}").text
             assert client.post(f"/sweeps/{SWEEP}/confirm", data={"reason": ""}).status_code == 422
             assert client.post(f"/sweeps/{SWEEP}/confirm", data={"reason": "backlog"}).status_code == 200
-        (entry,) = [one.entry for one in app.audit.list().items if one.entry.action == "sweep.confirmed"]
+        (entry,) = [record.entry for record in app.audit.list().items if record.entry.action == "sweep.confirmed"]
     assert (entry.actor, entry.reason, json.loads(entry.after or "")) == ("ada", "backlog", {"note": 5, "line": 3})
-    work()
+    run_worker()
     assert (shop.notes(), shop.count("line")) == ({6, 7, 8, 9, 10}, 1)
     ok("schedule", "list", "--fail")
 
@@ -112,7 +112,7 @@ def test_a_scheduled_sweep_over_max_share_waits_for_an_audited_confirmation(shop
 def test_a_sweep_at_exactly_max_share_runs(shop: Shop) -> None:
     shop.settings(CHILDREN + "max_share = 0.75\n")
     ok("sweep", "run", "notes")
-    work()
+    run_worker()
     assert shop.count("note") == 5
 
 
@@ -144,7 +144,7 @@ def test_a_blocked_row_shows_the_sweep_as_incomplete_everywhere(shop: Shop) -> N
     assert backlog() == (5, False)
     assert ok("sweep", "plan", "notes", "-o", "json").json["items"][0]["blocked"] == 1
     ok("schedule", "run", "yearly", "--at", AT)
-    work()
+    run_worker()
     assert backlog() == (1, False)
     assert run("schedule", "list", "--fail").code == 5
     (tenant,) = ok("sweep", "report", SWEEP, "-o", "json").json["tenants"]
@@ -160,7 +160,7 @@ def test_a_blocked_row_shows_the_sweep_as_incomplete_everywhere(shop: Shop) -> N
 
     shop.settings(CHILDREN + SCHEDULE)
     ok("sweep", "run", "notes")
-    work()
+    run_worker()
     assert backlog() == (0, True)
     ok("schedule", "list", "--fail")
 

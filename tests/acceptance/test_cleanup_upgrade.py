@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
-from tests.acceptance.cleanup_rig import AT, POLICY, SWEEP, Shop, work
+from tests.acceptance.cleanup_rig import AT, POLICY, SWEEP, Shop, run_worker
 from tests.acceptance.cli_rig import environment, ok, run, until
-from tests.acceptance.test_cleanup_moments import during
+from tests.acceptance.test_cleanup_moments import uncommitted_change
 from tests.compatibility.record import extract
 
 pytestmark = pytest.mark.full
@@ -48,7 +48,7 @@ def shop(url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[
     empty.engine.dispose()
 
 
-def released(source: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+def run_old_release(source: str, *arguments: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, "-m", "redrive", *arguments]
     return subprocess.run(
         command, env={**environment(), "PYTHONPATH": source}, capture_output=True, text=True, check=False
@@ -56,8 +56,8 @@ def released(source: str, *arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def install_release(shop: Shop, source: str) -> None:
-    assert released(source, "init").returncode == 0
-    assert released(source, "retention", "install").returncode == 0
+    assert run_old_release(source, "init").returncode == 0
+    assert run_old_release(source, "retention", "install").returncode == 0
     ok("migrate")
 
 
@@ -72,11 +72,11 @@ def test_an_upgrade_keeps_holds_and_their_version(shop: Shop, source: str) -> No
     assert shop.count("redrive_hold_change") == 1
     assert sa.inspect(shop.engine).get_pk_constraint("redrive_hold_change")["constrained_columns"]
 
-    assert released(source, "retention", "install").returncode == 0  # a deployment is rolled back
+    assert run_old_release(source, "retention", "install").returncode == 0  # a deployment is rolled back
     shop.place("acme", second)
     ok("retention", "install")
     ok("sweep", "run", "notes", "--at", AT)
-    work()
+    run_worker()
     assert shop.notes() == {first, second}
     assert [tenant["hold_version"] for tenant in ok("sweep", "report", SWEEP, "-o", "json").json["tenants"]] == [4]
 
@@ -91,7 +91,7 @@ def test_workers_of_either_release_respect_either_guard(shop: Shop, source: str)
     install_release(shop, source)
     held, _ = shop.add("acme", 200, 2)
     ok("sweep", "run", "notes", "--at", AT)
-    with during(shop, sa.insert(shop.hold).values(tenant_id="acme", note_id=held)):
+    with uncommitted_change(shop, sa.insert(shop.hold).values(tenant_id="acme", note_id=held)):
         pass
     ok("worker", "--until-idle")
     assert shop.notes() == {held}

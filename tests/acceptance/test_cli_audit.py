@@ -28,22 +28,22 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def harm(statement: str) -> None:
+def tamper(statement: str) -> None:
     connection = sqlite3.connect("redrive.db")
     connection.executescript(f"DROP TRIGGER audit_no_update; DROP TRIGGER audit_no_delete; {statement}")
     connection.close()
 
 
 @pytest.mark.promise("audit-searched", "cli-commands")
-def test_the_list_reads_as_what_happened() -> None:
+def test_audit_list_describes_each_change() -> None:
     lines = ok("audit", "list", "--target", "books").out.splitlines()
     assert [line.split()[0] for line in lines] == ["ENTRY", "3", "2", "1"]
     assert mentions(lines[1], "ann@example.com (admin, cli)", "disabled", "books", "enabled → disabled")
     assert f"max_attempts {WEBHOOKS.max_attempts} → 99" in lines[2]
-    found = ok("audit", "list", "--limit", "1", "-o", "json").json
-    (entry,) = found["items"]
+    page = ok("audit", "list", "--limit", "1", "-o", "json").json
+    (entry,) = page["items"]
     assert (entry["did"], entry["before"], entry["role"]) == ("disabled destination books", "enabled", "admin")
-    second = ok("audit", "list", "--after", found["next"], "-o", "jsonl").lines
+    second = ok("audit", "list", "--after", page["next"], "-o", "jsonl").lines
     assert [item["entry"] for item in second] == [2, 1]
     assert second[0]["after"] == {"policy": {"max_attempts": 99}}
     assert len(ok("audit", "list", "--limit", "1", "--all", "--since", "1h", "-o", "jsonl").lines) == 3
@@ -52,7 +52,7 @@ def test_the_list_reads_as_what_happened() -> None:
 
 
 @pytest.mark.promise("audit-searched")
-def test_an_export_goes_to_stdout_in_the_format_that_is_asked_for() -> None:
+def test_audit_export_writes_the_requested_format_to_stdout() -> None:
     assert [item["entry"] for item in ok("audit", "export").lines] == [1, 2, 3]
     assert [item["entry"] for item in ok("audit", "export", "-o", "json").json["items"]] == [1, 2, 3]
     rows = list(csv.DictReader(ok("audit", "export", "--csv", "--action", "destination.change").out.splitlines()))
@@ -61,30 +61,30 @@ def test_an_export_goes_to_stdout_in_the_format_that_is_asked_for() -> None:
 
 
 @pytest.mark.promise("audit-damage-found")
-def test_verify_exits_as_a_script_needs_it(folder: Path) -> None:
-    whole = ok("audit", "verify")
-    assert "intact: 3 entries" in whole.out
-    assert "redrive audit checkpoint" in whole.err
+def test_audit_verify_exit_codes_with_checkpoints(folder: Path) -> None:
+    intact = ok("audit", "verify")
+    assert "intact: 3 entries" in intact.out
+    assert "redrive audit checkpoint" in intact.err
     line = ok("audit", "checkpoint").out
     (folder / "kept").write_text(line, "utf-16")  # as Windows saves it
     (folder / "redrive-audit-checkpoint.txt").write_text(line)
-    for kept in ("kept", "redrive-audit-checkpoint.txt"):
-        assert "checkpoint" in ok("audit", "verify", "--checkpoint", kept).out
+    for filename in ("kept", "redrive-audit-checkpoint.txt"):
+        assert "checkpoint" in ok("audit", "verify", "--checkpoint", filename).out
     assert ok("audit", "verify", "--checkpoint", line.strip(), "-o", "json").json["ok"] is True
     assert ok("audit", "verify", "--checkpoint", "-", stdin=line).code == 0
-    harm("DELETE FROM audit WHERE audit = 3")
+    tamper("DELETE FROM audit WHERE audit = 3")
     assert ok("audit", "verify").code == 0
-    cut = run("audit", "verify", "--checkpoint", "kept")
-    assert cut.code == 1
-    assert mentions(cut.out, "truncated:", "entry 3", "missing", at_start=True)
-    for given in ("missing", "redrive.db", "redrive-audit-1 nonsense"):
-        assert run("audit", "verify", "--checkpoint", given).code == 2
+    truncated = run("audit", "verify", "--checkpoint", "kept")
+    assert truncated.code == 1
+    assert mentions(truncated.out, "truncated:", "entry 3", "missing", at_start=True)
+    for checkpoint in ("missing", "redrive.db", "redrive-audit-1 nonsense"):
+        assert run("audit", "verify", "--checkpoint", checkpoint).code == 2
 
 
 @pytest.mark.promise("audit-damage-found")
 def test_verify_names_the_entry_that_was_edited() -> None:
-    harm("UPDATE audit SET actor = 'bob' WHERE audit = 2")
-    ran = run("audit", "verify", "-o", "json")
-    assert (ran.code, ran.json["ok"], ran.json["checkpoint"]) == (1, False, None)
-    assert [(wrong["entry"], wrong["how"]) for wrong in ran.json["wrong"]] == [(2, "edited")]
+    tamper("UPDATE audit SET actor = 'bob' WHERE audit = 2")
+    result = run("audit", "verify", "-o", "json")
+    assert (result.code, result.json["ok"], result.json["checkpoint"]) == (1, False, None)
+    assert [(problem["entry"], problem["how"]) for problem in result.json["wrong"]] == [(2, "edited")]
     assert run("verify").code == 1

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.acceptance.cli_rig import LOCAL, SECRET, Ran, Receiver, ok, receiver, run
+from tests.acceptance.cli_rig import LOCAL, SECRET, CliResult, Receiver, ok, receiver, run
 
 TOKEN = "Bearer 0123456789abcdef0123456789abcdef"
 
@@ -30,20 +30,20 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.fixture
-def local(folder: Path) -> Iterator[Receiver]:
+def local_receiver(folder: Path) -> Iterator[Receiver]:
     with receiver() as server:
         (folder / "redrive.toml").write_text(LOCAL.format(port=server.port))
         yield server
 
 
-def add(name: str, url: str, *more: str) -> Ran:
-    return ok("destination", "add", name, url, "--allow-http", *more)
+def add(name: str, url: str, *flags: str) -> CliResult:
+    return ok("destination", "add", name, url, "--allow-http", *flags)
 
 
 @pytest.mark.promise("destination-registry", "cli-commands")
 def test_every_option_reaches_the_destination(folder: Path) -> None:
     (folder / "s").write_text(SECRET)
-    made = ok(
+    destination = ok(
         "destination", "add", "orders", "https://hooks.example.com/secret-path?t=1", "--tenant", "acme",
         "--scope", "eu", "--event-type", "order.*", "--event-type", "refund.**", "--header", "X-Shop: 7", "--header",
         "Authorization: env:ORDERS_TOKEN", "--secret", "env:A_SECRET", "--secret", f"file:{folder}/s",
@@ -57,7 +57,7 @@ def test_every_option_reaches_the_destination(folder: Path) -> None:
         "--proxy", "proxy.example.com:3128",
         "--proxy-authorization", "env:PROXY_AUTH", "--excerpt", "200", "--max-response-body", "1000", "-o", "json",
     ).json  # fmt: skip
-    assert made["destination_id"].startswith("dst_")
+    assert destination["destination_id"].startswith("dst_")
     expected = {
         "tenant": "acme",
         "name": "orders",
@@ -82,8 +82,8 @@ def test_every_option_reaches_the_destination(folder: Path) -> None:
         "excerpt": 200,
         "max_response_body": 1000,
     }
-    assert {name: made[name] for name in expected} == expected
-    assert made["policy"] == {
+    assert {name: destination[name] for name in expected} == expected
+    assert destination["policy"] == {
         "max_attempts": 5,
         "max_age": 6 * 3600 * 10**6,
         "base": 30 * 10**6,
@@ -94,17 +94,17 @@ def test_every_option_reaches_the_destination(folder: Path) -> None:
         "retry_after_cap": 7200 * 10**6,
         "on_unknown": "confirm",
     }
-    for shown in (
+    for result in (
         ok("destination", "show", "orders", "--tenant", "acme"),
         ok("destination", "list", "--tenant", "acme"),
         ok("destination", "list", "--all-tenants", "-o", "json"),
     ):
-        assert "secret-path" not in shown.out
-        assert SECRET not in shown.out
+        assert "secret-path" not in result.out
+        assert SECRET not in result.out
 
 
 @pytest.mark.promise("destination-registry")
-def test_change_keeps_what_is_not_mentioned(folder: Path) -> None:
+def test_change_keeps_unspecified_settings(folder: Path) -> None:
     ok("destination", "add", "orders", "https://a.example.com/x", "--max-attempts", "5", "--header", "X-A: 1")
     changed = ok("destination", "change", "orders", "--base", "9s", "--event-type", "order.paid", "-o", "json").json
     assert (changed["policy"]["max_attempts"], changed["policy"]["base"]) == (5, 9_000_000)
@@ -121,11 +121,11 @@ def test_change_keeps_what_is_not_mentioned(folder: Path) -> None:
 @pytest.mark.promise("cli-exit-codes")
 def test_the_same_name_again_is_a_conflict_and_leaves_no_secret_file(folder: Path) -> None:
     ok("destination", "add", "orders", "https://example.com/", "--generate-secret", "one")
-    ran = run("destination", "add", "orders", "https://example.com/", "--generate-secret", "two", "-o", "json")
-    assert (ran.code, ran.out, ran.error["code"]) == (6, "", "conflict")
+    result = run("destination", "add", "orders", "https://example.com/", "--generate-secret", "two", "-o", "json")
+    assert (result.code, result.out, result.error["code"]) == (6, "", "conflict")
     assert not (folder / "two").exists()
-    again = run("destination", "add", "other", "https://example.com/", "--generate-secret", "one")
-    assert (again.code, "never overwritten" in again.err) == (2, True)
+    second = run("destination", "add", "other", "https://example.com/", "--generate-secret", "one")
+    assert (second.code, "never overwritten" in second.err) == (2, True)
 
 
 # Refusals: one clear sentence, exit 2, nothing on the ledger.
@@ -133,7 +133,7 @@ def test_the_same_name_again_is_a_conflict_and_leaves_no_secret_file(folder: Pat
 
 @pytest.mark.promise("bad-headers", "bad-url")
 @pytest.mark.parametrize(
-    ("url", "more", "says"),
+    ("url", "flags", "expected"),
     [
         ("http://example.com/", [], "plain http is not allowed"),
         ("https://127.0.0.1/", [], "blocks 127.0.0.1 (loopback)"),
@@ -168,21 +168,21 @@ def test_the_same_name_again_is_a_conflict_and_leaves_no_secret_file(folder: Pat
         ("https://example.com/", ["--secret", "file:relative"], "absolute path"),
     ],
 )
-def test_what_cannot_work_is_refused(url: str, more: list[str], says: str) -> None:
-    ran = run("destination", "add", "orders", url, *more, "-o", "json")
-    assert (ran.code, ran.out) == (2, "")
-    assert says in ran.error["message"]
-    assert "hunter2" not in ran.err
+def test_invalid_destination_settings_are_rejected(url: str, flags: list[str], expected: str) -> None:
+    result = run("destination", "add", "orders", url, *flags, "-o", "json")
+    assert (result.code, result.out) == (2, "")
+    assert expected in result.error["message"]
+    assert "hunter2" not in result.err
     assert ok("destination", "list", "-o", "json").json == {"items": []}
 
 
-def test_the_hint_of_a_refusal_names_everything_an_operator_must_allow(folder: Path) -> None:
-    ran = run("destination", "add", "local", "http://10.1.2.3:443/")
-    assert '--allow-http for this destination:\nallow_http = true\nallowed_private = ["10.1.2.3/32"]\n' in ran.err
+def test_forbidden_address_hint_lists_every_required_setting(folder: Path) -> None:
+    result = run("destination", "add", "local", "http://10.1.2.3:443/")
+    assert '--allow-http for this destination:\nallow_http = true\nallowed_private = ["10.1.2.3/32"]\n' in result.err
     assert "allowed_private" not in run("destination", "add", "meta", "http://169.254.169.254/").err.split("hint")[1]
-    ran = run("destination", "add", "local", "http://127.0.0.1:8080/")
-    assert '\nallow_http = true\nallowed_ports = [443, 8080]\nallowed_private = ["127.0.0.0/8"' in ran.err
-    assert "--allow-http for this destination" in ran.err
+    result = run("destination", "add", "local", "http://127.0.0.1:8080/")
+    assert '\nallow_http = true\nallowed_ports = [443, 8080]\nallowed_private = ["127.0.0.0/8"' in result.err
+    assert "--allow-http for this destination" in result.err
     (folder / "redrive.toml").write_text(
         'allow_http = true\nallowed_ports = [443, 8080]\nallowed_private = ["127.0.0.0/8"]\n'
     )
@@ -195,7 +195,7 @@ def test_the_hint_of_a_refusal_names_everything_an_operator_must_allow(folder: P
 
 @pytest.mark.promise("secrets-are-references")
 @pytest.mark.parametrize(
-    "more",
+    "flags",
     [
         ["--secret", SECRET],
         ["--secret", f"env:{SECRET}"],
@@ -213,36 +213,36 @@ def test_the_hint_of_a_refusal_names_everything_an_operator_must_allow(folder: P
     ],
 )
 @pytest.mark.full_except("more0")
-def test_a_secret_itself_is_refused_and_never_echoed(folder: Path, more: list[str]) -> None:
+def test_literal_secret_is_rejected_and_never_echoed(folder: Path, flags: list[str]) -> None:
     ok("destination", "add", "there", "https://example.com/")
-    for line in (["add", "orders", "https://example.com/"], ["change", "there"], ["rotate-secret", "there"]):
+    for subcommand in (["add", "orders", "https://example.com/"], ["change", "there"], ["rotate-secret", "there"]):
         for extra in ([], ["-o", "json"], ["-vv"]):
-            ran = run("destination", *line, *more, *extra)
-            assert (ran.code, ran.out) == (2, ""), (line, more)
-            if more[0] != "--clear" and "No such option" not in ran.err:
-                assert SECRET[6:] not in ran.err
-                assert TOKEN[7:] not in ran.err
+            result = run("destination", *subcommand, *flags, *extra)
+            assert (result.code, result.out) == (2, ""), (subcommand, flags)
+            if flags[0] != "--clear" and "No such option" not in result.err:
+                assert SECRET[6:] not in result.err
+                assert TOKEN[7:] not in result.err
     for path in folder.iterdir():
         assert SECRET[6:].encode() not in path.read_bytes()
 
 
 @pytest.mark.promise("secrets-are-references")
-def test_generated_secrets_are_in_a_private_file_and_nowhere_else(folder: Path, local: Receiver) -> None:
+def test_generated_secrets_are_in_a_private_file_and_nowhere_else(folder: Path, local_receiver: Receiver) -> None:
     old = os.umask(0)
     try:
-        ran = add("orders", local.url("/ok"), "--generate-secret", "orders.secret")
+        added = add("orders", local_receiver.url("/ok"), "--generate-secret", "orders.secret")
     finally:
         os.umask(old)
     path = folder / "orders.secret"
     secret = path.read_text().strip()
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
     assert secret.startswith("whsec_")
-    printed = [ran, ok("destination", "show", "orders"), ok("destination", "test", "orders", "-vv")]
-    assert all(secret not in shown.out + shown.err for shown in printed)
+    printed = [added, ok("destination", "show", "orders"), ok("destination", "test", "orders", "-vv")]
+    assert all(secret not in result.out + result.err for result in printed)
     assert f"file:{path}" in printed[1].out
     assert all(secret.encode() not in file.read_bytes() for file in folder.glob("redrive.db*"))
 
-    _, headers, body = local.seen[0]
+    _, headers, body = local_receiver.seen[0]
     signed = f"{headers['webhook-id']}.{headers['webhook-timestamp']}.".encode() + body
     digest = hmac.new(b64decode(secret[6:]), signed, hashlib.sha256).digest()
     assert headers["webhook-signature"] == "v1," + b64encode(digest).decode()
@@ -250,12 +250,12 @@ def test_generated_secrets_are_in_a_private_file_and_nowhere_else(folder: Path, 
 
 @pytest.mark.promise("signing-rotation")
 @pytest.mark.full
-def test_rotation_signs_with_both_for_the_overlap(folder: Path, local: Receiver) -> None:
-    add("orders", local.url("/ok"), "--generate-secret", "old")
-    ran = ok("destination", "rotate-secret", "orders", "--generate-secret", "new", "--overlap", "1h")
-    assert (folder / "new").read_text().strip() not in ran.out + ran.err
+def test_rotation_signs_with_both_for_the_overlap(folder: Path, local_receiver: Receiver) -> None:
+    add("orders", local_receiver.url("/ok"), "--generate-secret", "old")
+    result = ok("destination", "rotate-secret", "orders", "--generate-secret", "new", "--overlap", "1h")
+    assert (folder / "new").read_text().strip() not in result.out + result.err
     ok("destination", "test", "orders")
-    assert len(local.seen[-1][1]["webhook-signature"].split()) == 2
+    assert len(local_receiver.seen[-1][1]["webhook-signature"].split()) == 2
     refs = [item["ref"] for item in ok("destination", "show", "orders", "-o", "json").json["secrets"]]
     assert refs == [f"file:{folder}/new", f"file:{folder}/old"]
     assert run("destination", "rotate-secret", "orders").code == 2
@@ -266,48 +266,48 @@ def test_rotation_signs_with_both_for_the_overlap(folder: Path, local: Receiver)
 
 @pytest.mark.promise("cli-destination-test")
 @pytest.mark.full
-def test_the_test_sends_one_signed_request_and_leaves_nothing(folder: Path, local: Receiver) -> None:
-    add("orders", local.url("/ok"), "--generate-secret", "s")
+def test_destination_test_sends_one_request_and_stores_no_delivery(folder: Path, local_receiver: Receiver) -> None:
+    add("orders", local_receiver.url("/ok"), "--generate-secret", "s")
     connection = sqlite3.connect("redrive.db")
     before = list(connection.execute("SELECT (SELECT count(*) FROM delivery), (SELECT count(*) FROM event)"))
-    ran = ok("destination", "test", "orders", "-o", "json")
-    assert ran.json["delivered"] is True
-    assert (ran.json["status"], ran.json["outcome"], ran.json["phase"]) == (200, "delivered", "response")
-    assert 0 < ran.json["duration_us"] < 5_000_000
+    result = ok("destination", "test", "orders", "-o", "json")
+    assert result.json["delivered"] is True
+    assert (result.json["status"], result.json["outcome"], result.json["phase"]) == (200, "delivered", "response")
+    assert 0 < result.json["duration_us"] < 5_000_000
     assert "status 200" in ok("destination", "test", "orders").out
     assert list(connection.execute("SELECT (SELECT count(*) FROM delivery), (SELECT count(*) FROM event)")) == before
     connection.close()
-    assert len(local.seen) == 2
-    _, headers, body = local.seen[0]
+    assert len(local_receiver.seen) == 2
+    _, headers, body = local_receiver.seen[0]
     assert headers["redrive-event-type"] == json.loads(body)["type"] == "redrive.test"
-    assert headers["webhook-id"] != local.seen[1][1]["webhook-id"]
+    assert headers["webhook-id"] != local_receiver.seen[1][1]["webhook-id"]
 
 
 @pytest.mark.promise("files-as-people-save-them")
 @pytest.mark.full
-def test_the_secret_that_cannot_be_used_is_named(folder: Path, local: Receiver) -> None:
+def test_the_secret_that_cannot_be_used_is_named(folder: Path, local_receiver: Receiver) -> None:
     (folder / "new").write_text(f" {SECRET}\n")  # with a space before it, as receivers take it too
-    add("a", local.url("/a"), "--secret", f"file:{folder}/new")
+    add("a", local_receiver.url("/a"), "--secret", f"file:{folder}/new")
     assert ok("destination", "test", "a").code == 0
     ok("destination", "change", "a", "--secret", f"file:{folder}/new", "--secret", f"file:{folder}/old")
     (folder / "old").write_text("swordfish\n")
-    ran = run("destination", "test", "a")
-    assert ran.code == 1
-    assert f"the secret file:{folder}/old cannot be used" in ran.out + ran.err
-    assert "swordfish" not in ran.out + ran.err
+    result = run("destination", "test", "a")
+    assert result.code == 1
+    assert f"the secret file:{folder}/old cannot be used" in result.out + result.err
+    assert "swordfish" not in result.out + result.err
 
 
 @pytest.mark.promise("cli-destination-test")
 @pytest.mark.full
-def test_the_test_says_why_it_was_not_delivered(folder: Path, local: Receiver) -> None:
-    local.answers.update({"/down": 503, "/gone": 410})
-    add("down", local.url("/down"))
-    ran = run("destination", "test", "down")
-    assert (ran.code, "status 503" in ran.out, "retryable (http_5xx)" in ran.out) == (1, True, True)
-    add("gone", local.url("/gone"))
+def test_destination_test_reports_why_it_failed(folder: Path, local_receiver: Receiver) -> None:
+    local_receiver.answers.update({"/down": 503, "/gone": 410})
+    add("down", local_receiver.url("/down"))
+    result = run("destination", "test", "down")
+    assert (result.code, "status 503" in result.out, "retryable (http_5xx)" in result.out) == (1, True, True)
+    add("gone", local_receiver.url("/gone"))
     assert run("destination", "test", "gone", "-o", "json").json["category"] == "gone"
     assert ok("destination", "show", "gone", "-o", "json").json["enabled"] is True
-    add("unset", local.url("/ok"), "--secret", "env:NOT_SET_HERE")
+    add("unset", local_receiver.url("/ok"), "--secret", "env:NOT_SET_HERE")
     missing = run("destination", "test", "unset", "-o", "json")
     assert (missing.code, missing.error["code"]) == (1, "secret_unavailable")
     (folder / "redrive.toml").write_text(LOCAL.format(port=1))
@@ -325,32 +325,32 @@ def test_the_test_says_why_it_was_not_delivered(folder: Path, local: Receiver) -
 
 @pytest.mark.promise("disabled-held", "cli-commands")
 @pytest.mark.full
-def test_disable_holds_and_enable_releases(local: Receiver) -> None:
-    add("orders", local.url("/ok"))
+def test_disable_holds_and_enable_releases(local_receiver: Receiver) -> None:
+    add("orders", local_receiver.url("/ok"))
     ok("publish", "order.paid", "{}", "--event-id", "1")
     held = ok("destination", "disable", "orders", "--reason", "maintenance", "-y", "-o", "json").json
     assert (held["enabled"], held["held"]) == (False, 1)
     assert ok("up", "--until-idle").code == 0
-    assert local.seen == []
+    assert local_receiver.seen == []
     assert "disabled" in ok("destination", "show", "orders").out
     assert "maintenance" in ok("destination", "show", "orders").out
     assert "1 delivery released" in ok("destination", "enable", "orders").out
     ok("up", "--until-idle")
-    assert len(local.seen) == 1
+    assert len(local_receiver.seen) == 1
 
 
 @pytest.mark.promise("receiver-duplicate")
 @pytest.mark.full
-def test_what_receivers_called_duplicates_is_shown(local: Receiver) -> None:
-    add("orders", local.url("/ok"))
+def test_receiver_reported_duplicates_are_shown(local_receiver: Receiver) -> None:
+    add("orders", local_receiver.url("/ok"))
     assert "duplicates" not in ok("status").out
-    made = ok("destination", "show", "orders", "-o", "json").json
-    assert made["receiver_duplicates"] == 0
+    destination = ok("destination", "show", "orders", "-o", "json").json
+    assert destination["receiver_duplicates"] == 0
     with contextlib.closing(sqlite3.connect("redrive.db")) as conn:
-        conn.execute("INSERT INTO receiver_duplicate VALUES (?, 1234)", (made["destination_id"],))
+        conn.execute("INSERT INTO receiver_duplicate VALUES (?, 1234)", (destination["destination_id"],))
         conn.commit()
     assert ok("destination", "show", "orders", "-o", "json").json["receiver_duplicates"] == 1234
-    assert [one["receiver_duplicates"] for one in ok("destination", "list", "-o", "jsonl").lines] == [1234]
+    assert [row["receiver_duplicates"] for row in ok("destination", "list", "-o", "jsonl").lines] == [1234]
     assert ok("status", "-o", "json").json["receiver_duplicates"] == 1234
     assert "1,234 reported by the receiver" in ok("destination", "show", "orders").out
     assert "1,234" in ok("destination", "list").out
@@ -358,12 +358,12 @@ def test_what_receivers_called_duplicates_is_shown(local: Receiver) -> None:
 
 
 @pytest.mark.promise("cli-no-prompt")
-def test_a_destructive_command_needs_a_yes(local: Receiver) -> None:
-    add("orders", local.url("/ok"))
+def test_a_destructive_command_needs_a_yes(local_receiver: Receiver) -> None:
+    add("orders", local_receiver.url("/ok"))
     for extra in ([], ["--no-input"], ["-o", "json"], ["-o", "jsonl"]):
-        ran = run("destination", "disable", "orders", "--reason", "x", *extra, stdin="y\n")
-        assert (ran.code, ran.out) == (3, "")
-        assert "--yes" in ran.err
+        result = run("destination", "disable", "orders", "--reason", "x", *extra, stdin="y\n")
+        assert (result.code, result.out) == (3, "")
+        assert "--yes" in result.err
         assert ok("destination", "show", "orders", "-o", "json").json["enabled"] is True
     assert run("destination", "disable", "orders", "-y").code == 2
     assert run("destination", "disable", "orders", "-y", "--reason", " ").code == 2
@@ -374,8 +374,8 @@ def test_a_destructive_command_needs_a_yes(local: Receiver) -> None:
 
 @pytest.mark.promise("publish-schema")
 @pytest.mark.full
-def test_schemas(folder: Path, local: Receiver) -> None:
-    add("orders", local.url("/ok"))
+def test_schemas_are_set_enforced_and_removed(folder: Path, local_receiver: Receiver) -> None:
+    add("orders", local_receiver.url("/ok"))
     (folder / "schema.json").write_text('{"type": "object", "required": ["order"]}')
     ok("schema", "set", "order.paid", "@schema.json")
     assert ok("schema", "list", "-o", "jsonl").lines == [
@@ -384,9 +384,11 @@ def test_schemas(folder: Path, local: Receiver) -> None:
     assert "order.paid" in ok("schema", "list").out
     ok("publish", "order.paid", "{}", "--event-id", "1")
     ok("up", "--until-idle")
-    assert local.seen == []
+    assert local_receiver.seen == []
     counted = ok("dead", "count", "-o", "json").json
-    assert [(c["cause"], c["category"], c["count"]) for c in counted["items"]] == [("permanent", "payload_invalid", 1)]
+    assert [(group["cause"], group["category"], group["count"]) for group in counted["items"]] == [
+        ("permanent", "payload_invalid", 1)
+    ]
     ok("schema", "remove", "order.paid")
     assert ok("schema", "list", "-o", "json").json == {"items": []}
     assert run("schema", "remove", "order.paid").code == 1

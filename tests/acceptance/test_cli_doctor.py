@@ -14,18 +14,18 @@ LOG = ROOT / "examples" / "doctor" / "log.csv"
 
 
 @pytest.mark.promise("doctor-page", "doctor-shows-the-path")
-def test_the_page_shows_what_is_printed() -> None:
+def test_documented_output_matches_the_command() -> None:
     page = (ROOT / "docs" / "doctor.md").read_text("utf-8")
     command, printed = re.findall(r"^```console\n\$ redrive (.*?)\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)[0]
-    ran = call(*command.split(), cwd=ROOT)
-    assert (ran.code, ran.out, ran.err) == (5, printed, "")
+    result = call(*command.split(), cwd=ROOT)
+    assert (result.code, result.out, result.err) == (5, printed, "")
 
 
 @pytest.mark.promise("doctor-finds-loops", "doctor-shows-the-path")
-def test_programs_get_every_budget() -> None:
-    ran = run("doctor", "--from", "-", "-o", "json", stdin=LOG.read_bytes())
-    (suspect,) = ran.json["suspects"]
-    assert ran.code == 5
+def test_json_output_lists_every_retry_budget() -> None:
+    result = run("doctor", "--from", "-", "-o", "json", stdin=LOG.read_bytes())
+    (suspect,) = result.json["suspects"]
+    assert result.code == 5
     assert (suspect["event"], suspect["destination"], suspect["attempts"]) == (
         "order-42",
         "https://erp.example/hooks",
@@ -38,28 +38,28 @@ def test_programs_get_every_budget() -> None:
 
 
 @pytest.mark.promise("doctor-no-false-alarm")
-def test_a_log_without_a_loop_ends_well_and_says_what_it_cannot_show(tmp_path: Path) -> None:
+def test_log_without_a_loop_exits_0_and_notes_missing_columns(tmp_path: Path) -> None:
     log = tmp_path / "log.csv"
     log.write_text("when,job\n2026-12-01,\x1b[31ma\n2026-12-02,b\n")
-    ran = run("doctor", "--from", str(log), "--column", "time=when", "--column", "id=job")
-    assert ran.code == 0
-    assert "nothing suspicious" in ran.out
-    assert "no attempt numbers" in ran.err
+    result = run("doctor", "--from", str(log), "--column", "time=when", "--column", "id=job")
+    assert result.code == 0
+    assert "nothing suspicious" in result.out
+    assert "no attempt numbers" in result.err
 
 
 @pytest.mark.promise("doctor-on-the-ledger")
-def test_without_a_log_it_is_about_the_ledger(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_doctor_examines_the_ledger_when_no_log_is_given(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     ok("init", "-q")
     assert "nothing suspicious" in ok("doctor").out
     ok("enqueue", "work", "1", "--key", "a", "--allow-unknown", "--default-policy")
-    ran = run("doctor")
-    assert ran.code == 5
-    assert "1. handler work: 1 delivery\n   no worker is running\n   -> redrive worker\n" in ran.out
+    result = run("doctor")
+    assert result.code == 5
+    assert "1. handler work: 1 delivery\n   no worker is running\n   -> redrive worker\n" in result.out
 
 
 @pytest.mark.parametrize(
-    ("arguments", "says"),
+    ("arguments", "expected"),
     [
         (["--from", "nowhere.csv"], "nowhere.csv cannot be read"),
         (["--from", str(LOG), "--queue", "kafka"], "one of columns, bullmq"),
@@ -68,15 +68,15 @@ def test_without_a_log_it_is_about_the_ledger(tmp_path: Path, monkeypatch: pytes
         (["--queue", "celery"], "require --from"),
     ],
 )
-def test_a_wrong_use_is_told(arguments: list[str], says: str) -> None:
-    ran = run("doctor", *arguments)
-    assert ran.code == 2
-    assert says in ran.err
+def test_usage_errors_are_reported(arguments: list[str], expected: str) -> None:
+    result = run("doctor", *arguments)
+    assert result.code == 2
+    assert expected in result.err
 
 
 @pytest.mark.promise("doctor-reads-what-people-save")
-def test_lines_that_are_passed_over_are_told() -> None:
+def test_skipped_log_lines_are_reported() -> None:
     lines = ['{"id": 1, "time": 1766491200}', '{"id": 2, "time": 1766491260,}', '{"id": 3, "time": 1766491300}']
-    ran = run("doctor", "--from", "-", "-o", "json", stdin="\n".join(lines))
-    assert ran.json["entries"] == 2
-    assert mentions(ran.json["notes"][0], "(1)", "line 2", "not JSON", '{"id": 2, "time": 1766491260,}')
+    result = run("doctor", "--from", "-", "-o", "json", stdin="\n".join(lines))
+    assert result.json["entries"] == 2
+    assert mentions(result.json["notes"][0], "(1)", "line 2", "not JSON", '{"id": 2, "time": 1766491260,}')

@@ -30,7 +30,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def saved(text: str, encoding: str) -> bytes:
+def windows_bytes(text: str, encoding: str) -> bytes:
     marks = {"utf-8": codecs.BOM_UTF8, "utf-16-le": codecs.BOM_UTF16_LE}
     return marks[encoding] + text.replace("\n", "\r\n").encode(encoding)
 
@@ -39,10 +39,10 @@ def saved(text: str, encoding: str) -> bytes:
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le"])
 @pytest.mark.full_except("utf-16-le")
 def test_files_saved_on_windows_are_read(folder: Path, encoding: str) -> None:
-    (folder / "redrive.toml").write_bytes(saved('environment = "prod"\ntenant = "acme"\n', encoding))
-    (folder / "order.json").write_bytes(saved('{"order": "Ä-1"}\n', encoding))
-    (folder / "schema.json").write_bytes(saved('{"type": "object"}', encoding))
-    (folder / "key.secret").write_bytes(saved("whsec_" + "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n \n", encoding))
+    (folder / "redrive.toml").write_bytes(windows_bytes('environment = "prod"\ntenant = "acme"\n', encoding))
+    (folder / "order.json").write_bytes(windows_bytes('{"order": "Ä-1"}\n', encoding))
+    (folder / "schema.json").write_bytes(windows_bytes('{"type": "object"}', encoding))
+    (folder / "key.secret").write_bytes(windows_bytes("whsec_" + "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n \n", encoding))
     ok("init")
     ok("schema", "set", "order.paid", "@schema.json")
     secret = f"file:{folder}/key.secret"
@@ -54,7 +54,7 @@ def test_files_saved_on_windows_are_read(folder: Path, encoding: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "says"),
+    ("arguments", "expected"),
     [
         (["publish", "a", "@nope.json", "--unique"], "nope.json cannot be read: No such file or directory"),
         (["schema", "set", "a", "@nope.json"], "nope.json cannot be read: No such file or directory"),
@@ -72,13 +72,13 @@ def test_files_saved_on_windows_are_read(folder: Path, encoding: str) -> None:
         (["schema", "set", "a", "@large.json"], "schema exceeds the limit of 262144 bytes"),
     ],
 )
-def test_what_is_wrong_with_a_file_is_said_with_its_place(folder: Path, arguments: list[str], says: str) -> None:
+def test_file_errors_report_their_location(folder: Path, arguments: list[str], expected: str) -> None:
     ok("init")
-    (folder / "blank.json").write_bytes(saved("\n", "utf-8"))
+    (folder / "blank.json").write_bytes(windows_bytes("\n", "utf-8"))
     (folder / "comma.json").write_text('{\n  "type": "object",\n}\n')
     (folder / "large.json").write_text('{"description": "' + 300_000 * "x" + '"}')
-    ran = run(*arguments, stdin="")
-    assert (ran.code, says in ran.err, "max_payload" in ran.err) == (2, True, False), ran.err
+    result = run(*arguments, stdin="")
+    assert (result.code, expected in result.err, "max_payload" in result.err) == (2, True, False), result.err
 
 
 @pytest.mark.parametrize("arguments", [["publish", "a", "-", "--unique"], ["doctor", "--from", "-"]])
@@ -86,13 +86,13 @@ def test_what_is_wrong_with_a_file_is_said_with_its_place(folder: Path, argument
 def test_a_closed_stdin_is_named(folder: Path, arguments: list[str]) -> None:
     ok("init")
     closed = ["sh", "-c", 'exec "$@" <&-', "sh", *command(*arguments)]
-    ran = subprocess.run(closed, cwd=folder, env=environment(), capture_output=True, text=True, timeout=60)
-    assert ran.returncode == 2, ran.stderr
-    assert mentions(ran.stderr, "stdin cannot", "closed")
+    result = subprocess.run(closed, cwd=folder, env=environment(), capture_output=True, text=True, timeout=60)
+    assert result.returncode == 2, result.stderr
+    assert mentions(result.stderr, "stdin cannot", "closed")
 
 
 @pytest.mark.promise("kubernetes-variables-are-not-ours")
-def test_variables_that_kubernetes_sets_for_services_stop_nothing() -> None:
+def test_kubernetes_service_variables_are_ignored() -> None:
     services = {
         "REDRIVE_SERVICE_HOST": "10.0.0.1",
         "REDRIVE_SERVICE_PORT": "80",
@@ -103,21 +103,21 @@ def test_variables_that_kubernetes_sets_for_services_stop_nothing() -> None:
         "REDRIVE_DB_PORT_5432_TCP_ADDR": "10.0.0.2",
     }
     ok("init", env=services)
-    ran = run("status", env={**services, "REDRIVE_SLOT": "5"})
-    assert (ran.code, "REDRIVE_SLOT is not a setting" in ran.err) == (2, True)
+    result = run("status", env={**services, "REDRIVE_SLOT": "5"})
+    assert (result.code, "REDRIVE_SLOT is not a setting" in result.err) == (2, True)
 
 
 @pytest.mark.promise("look-alike-keys-refused")
-def test_an_event_that_an_application_published_under_a_number_is_not_published_again_as_text() -> None:
+def test_numeric_event_id_is_not_republished_as_a_string() -> None:
     app = Redrive()
     app.init()
     uuid = UUID("0f8fad5b-d9cb-469f-a165-70867728950e")
     app.publish("order.paid", {}, event_id=666)
     app.publish("order.paid", {}, event_id=uuid)
     app.close()
-    ran = run("publish", "order.paid", "{}", "--event-id", "666")
-    assert ran.code == 2
-    assert "--event-id-json 666" in ran.err
+    result = run("publish", "order.paid", "{}", "--event-id", "666")
+    assert result.code == 2
+    assert "--event-id-json 666" in result.err
     for typed in ("666", json.dumps({"uuid": str(uuid)})):
         assert ok("publish", "order.paid", "{}", "--event-id-json", typed, "-o", "json").json["created"] is False
     assert ok("publish", "order.paid", "{}", "--event-id-json", '"666"', "-o", "json").json["created"] is True
@@ -125,15 +125,15 @@ def test_an_event_that_an_application_published_under_a_number_is_not_published_
 
 
 @pytest.mark.promise("look-alike-keys-refused")
-def test_the_same_json_written_otherwise_is_the_same_event() -> None:
+def test_equivalent_json_is_the_same_event() -> None:
     app = Redrive()
     app.init()
     app.publish("order.paid", {"order": "Ä", "total": 4200}, event_id="A-1")
     app.close()
     for same in ('{"order": "Ä", "total": 4200}', '{"total":4200,\n "order":"\\u00c4"}'):
         assert ok("publish", "order.paid", same, "--event-id", "A-1", "-o", "json").json["created"] is False
-    for other in ('{"order": "Ä", "total": true}', '{"order": "Ä"}'):
-        assert run("publish", "order.paid", other, "--event-id", "A-1").code == 6
+    for different in ('{"order": "Ä", "total": true}', '{"order": "Ä"}'):
+        assert run("publish", "order.paid", different, "--event-id", "A-1").code == 6
 
 
 @pytest.mark.promise("schema-at-publish")
@@ -141,8 +141,8 @@ def test_a_payload_that_breaks_its_schema_is_refused_when_it_is_published(folder
     (folder / "redrive.toml").write_text("check_schemas = true\n")
     ok("init")
     ok("schema", "set", "order.paid", '{"required": ["order"]}')
-    ran = run("publish", "order.paid", "{}", "--event-id", "1")
-    assert (ran.code, "schema of order.paid" in ran.err) == (2, True)
+    result = run("publish", "order.paid", "{}", "--event-id", "1")
+    assert (result.code, "schema of order.paid" in result.err) == (2, True)
     ok("publish", "order.paid", "{}", "--event-id", "1", "--no-check-schemas")
     with Redrive(check_schemas=True) as app:
         with pytest.raises(PayloadInvalid, match="required"):
@@ -155,7 +155,7 @@ def test_a_payload_that_breaks_its_schema_is_refused_when_it_is_published(folder
 
 
 @pytest.mark.promise("why-names-the-dead")
-def test_why_and_status_tell_of_what_is_dead(folder: Path) -> None:
+def test_why_and_status_report_dead_letters(folder: Path) -> None:
     app = Redrive()
 
     @app.handler("bill")
@@ -168,14 +168,16 @@ def test_why_and_status_tell_of_what_is_dead(folder: Path) -> None:
     assert run("status", "--fail").code == 5  # nobody is there to do it
     app.run(until_idle=True)
     app.close()
-    for asked in (["billing"], ["--tenant", "acme"], ["--handler", "bill"], []):
-        said = ok("why", *asked).out
-        assert mentions(said, "3 deliveries", "dead", "permanent"), said
-        assert "redrive dead list" in said
-        told = ok("why", *asked, "-o", "json").json
-        assert (told["code"], [one["code"] for one in told["also"]]) == ("nothing", ["dead"]), "as 0.3.0 said it"
-    ran = run("status", "--fail")
-    assert (ran.code, "3 open dead letters" in ran.out) == (5, True)
+    for arguments in (["billing"], ["--tenant", "acme"], ["--handler", "bill"], []):
+        output = ok("why", *arguments).out
+        assert mentions(output, "3 deliveries", "dead", "permanent"), output
+        assert "redrive dead list" in output
+        explanation = ok("why", *arguments, "-o", "json").json
+        assert (explanation["code"], [cause["code"] for cause in explanation["also"]]) == ("nothing", ["dead"]), (
+            "as 0.3.0 said it"
+        )
+    result = run("status", "--fail")
+    assert (result.code, "3 open dead letters" in result.out) == (5, True)
     assert run("status").code == 0
 
 
@@ -187,11 +189,11 @@ def test_an_open_breaker_is_closed_by_hand() -> None:
     app.close()
     ok("limit", "unblock", "--destination", "mail", "--as-is", "--reason", "mended")
     assert ok("limit", "list", "-o", "json").json == {"items": []}
-    ran = run("limit", "unblock", "--destination", "mail", "--as-is", "--reason", "again")
-    assert "not blocked" in ran.err
+    result = run("limit", "unblock", "--destination", "mail", "--as-is", "--reason", "again")
+    assert "not blocked" in result.err
 
 
-def test_whatever_changes_something_takes_a_reason() -> None:
+def test_mutating_commands_record_their_reason() -> None:
     ok("init")
     ok("destination", "add", "shop", "https://example.com/", "--reason", "new customer")
     ok("destination", "change", "shop", "--excerpt", "10", "--reason", "to see what it answers")
@@ -205,23 +207,23 @@ def test_whatever_changes_something_takes_a_reason() -> None:
     assert [reason for (reason,) in rows][:5] == reasons
 
 
-def test_the_lines_that_a_refusal_asks_for_are_toml(folder: Path) -> None:
+def test_settings_suggested_by_an_address_error_are_valid_toml(folder: Path) -> None:
     ok("init")
-    ran = run("destination", "add", "local", "http://127.0.0.1:8080/", "--allow-http")
-    lines = ran.err.split("redrive.toml:\n")[1]
+    result = run("destination", "add", "local", "http://127.0.0.1:8080/", "--allow-http")
+    lines = result.err.split("redrive.toml:\n")[1]
     assert tomllib.loads(lines)["allowed_ports"] == [443, 8080]
     (folder / "redrive.toml").write_text(lines)
     ok("destination", "add", "local", "http://127.0.0.1:8080/", "--allow-http")
 
 
 @pytest.mark.full
-def test_a_full_disk_and_a_closed_output_are_no_defect(folder: Path) -> None:
+def test_full_disk_and_closed_stdout_are_handled_cleanly(folder: Path) -> None:
     required("Linux")  # for /dev/full
     ok("init")
     with Path("/dev/full").open("w") as full:
-        done = subprocess.run(command("status"), env=environment(), stdout=full, stderr=subprocess.PIPE, check=False)
-    assert (done.returncode, b"No space left on device" in done.stderr) == (1, True)
-    assert b"unexpected" not in done.stderr
+        result = subprocess.run(command("status"), env=environment(), stdout=full, stderr=subprocess.PIPE, check=False)
+    assert (result.returncode, b"No space left on device" in result.stderr) == (1, True)
+    assert b"unexpected" not in result.stderr
     closed = subprocess.run(
         ["sh", "-c", '"$@" >&-', "sh", *command("status")], env=environment(), stderr=subprocess.PIPE, check=False
     )
@@ -239,12 +241,12 @@ sys.meta_path.insert(0, Interrupt())
 from redrive.__main__ import main
 main()
 """
-    done = subprocess.run([sys.executable, "-c", script], env=environment(), capture_output=True, check=False)
-    assert (done.returncode, done.stderr) == (130, b"")
+    result = subprocess.run([sys.executable, "-c", script], env=environment(), capture_output=True, check=False)
+    assert (result.returncode, result.stderr) == (130, b"")
 
 
 @pytest.mark.promise("handler-failures-are-logged")
-def test_why_a_handler_fails_is_logged_though_dict_config_came_later(caplog: pytest.LogCaptureFixture) -> None:
+def test_handler_error_is_logged_after_dict_config_disables_loggers(caplog: pytest.LogCaptureFixture) -> None:
     app = Redrive()
 
     @app.handler("bill")
@@ -261,14 +263,14 @@ def test_why_a_handler_fails_is_logged_though_dict_config_came_later(caplog: pyt
 
 
 @pytest.mark.full
-def test_flags_are_shown_as_they_are_typed() -> None:
-    for asked in (["pause", "--help"], ["limit", "--help"], ["--help"]):
-        shown = ok(*asked).out
-        assert "--help" in shown
-        assert "<bool>" not in shown
+def test_help_shows_no_type_for_boolean_flags() -> None:
+    for arguments in (["pause", "--help"], ["limit", "--help"], ["--help"]):
+        help_text = ok(*arguments).out
+        assert "--help" in help_text
+        assert "<bool>" not in help_text
 
 
-def test_a_gate_of_another_kind_has_no_breaker() -> None:
+def test_unblocking_an_unblocked_tenant_fails() -> None:
     app = Redrive()
     app.init()
     with pytest.raises(Exception, match="is not blocked"):

@@ -9,8 +9,8 @@ import signal
 from pathlib import Path
 
 import pytest
-from tests.acceptance.cli_rig import APP, call, children, environment, finished, ok, run, spawn, until
-from tests.acceptance.fleet_support import execute, plant_step, registered
+from tests.acceptance.cli_rig import APP, call, children, environment, ok, run, spawn, until, wait_for_exit
+from tests.acceptance.fleet_support import execute, insert_unknown_migration, register_worker
 from tests.wording import mentions
 
 from redrive import Redrive, __version__
@@ -39,107 +39,109 @@ def ledger(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.M
 JOBS = ("--app", "shop:app")
 
 
-def enqueue(key: str, *more: str, handler: str = "work", payload: str = "1") -> str:
-    known = ("--allow-unknown", "--default-policy")
-    found: str = ok("enqueue", handler, payload, "--key", key, *known, *more, "-o", "json").json["delivery"]
-    return found
+def enqueue(key: str, *flags: str, handler: str = "work", payload: str = "1") -> str:
+    unknown_handler_flags = ("--allow-unknown", "--default-policy")
+    delivery_id: str = ok("enqueue", handler, payload, "--key", key, *unknown_handler_flags, *flags, "-o", "json").json[
+        "delivery"
+    ]
+    return delivery_id
 
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
 def test_a_burst_ends_with_0_and_prints_when_the_next_is_due(ledger: str, tmp_path: Path) -> None:
-    ran = call("worker", *JOBS, "--burst", cwd=tmp_path)
-    assert (ran.code, ran.out) == (0, "no pending deliveries\n")
-    assert ran.err.splitlines()[-1] == "nothing is due"
-    assert "swordfish" not in ran.err
+    result = call("worker", *JOBS, "--burst", cwd=tmp_path)
+    assert (result.code, result.out) == (0, "no pending deliveries\n")
+    assert result.err.splitlines()[-1] == "nothing is due"
+    assert "swordfish" not in result.err
     enqueue("now")
     enqueue("later", "--delay", "45m")
-    ran = call("worker", *JOBS, "--burst", "-q", cwd=tmp_path)
-    assert (ran.code, ran.err) == (0, "")
-    assert re.fullmatch(r"next due at (\d{4}-\d\d-\d\d )?\d\d:\d\d:\d\dZ, in 4[45] min\n", ran.out)
-    shown = call("worker", *JOBS, "--burst", "--linger", "100ms", "-o", "json", cwd=tmp_path)
-    assert (shown.code, shown.err) == (0, "")
+    result = call("worker", *JOBS, "--burst", "-q", cwd=tmp_path)
+    assert (result.code, result.err) == (0, "")
+    assert re.fullmatch(r"next due at (\d{4}-\d\d-\d\d )?\d\d:\d\d:\d\dZ, in 4[45] min\n", result.out)
+    json_result = call("worker", *JOBS, "--burst", "--linger", "100ms", "-o", "json", cwd=tmp_path)
+    assert (json_result.code, json_result.err) == (0, "")
     due = ok("status", "--due", "-o", "json").json
-    assert shown.json["spent"] is True
-    assert shown.out.count("\n") == 1
-    assert shown.json["due_elsewhere"] == {"count": 0, "more": False}
-    assert shown.json["next_due_at"] == due["next_due_at"]
-    assert 0 < due["next_due_us"] <= shown.json["next_due_us"] < 45 * 60_000_000
+    assert json_result.json["spent"] is True
+    assert json_result.out.count("\n") == 1
+    assert json_result.json["due_elsewhere"] == {"count": 0, "more": False}
+    assert json_result.json["next_due_at"] == due["next_due_at"]
+    assert 0 < due["next_due_us"] <= json_result.json["next_due_us"] < 45 * 60_000_000
     counts = ok("status", "-o", "json").json["dispositions"]
     assert (counts["delivered"]["count"], counts["waiting"]["count"]) == (1, 1)
 
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full
-def test_a_worker_that_ends_says_what_is_due_for_others(ledger: str, tmp_path: Path) -> None:
+def test_exiting_worker_reports_work_due_for_other_handlers(ledger: str, tmp_path: Path) -> None:
     for number in range(3):
         enqueue(str(number), handler="else")
-    told = "(3 due for handlers that it does not have: redrive envelope list)"
-    ran = call("worker", *JOBS, "--burst", cwd=tmp_path)
-    assert (ran.code, ran.out.count("\n")) == (0, 1)
-    assert ran.out.startswith("no pending")
-    assert mentions(ran.err.splitlines()[-1], "nothing", f"due {told}")
-    shown = call("worker", *JOBS, "--burst", "--processes", "2", "-o", "json", cwd=tmp_path).json
-    assert (shown["spent"], shown["due_elsewhere"]) == (True, {"count": 3, "more": False})
+    note = "(3 due for handlers that it does not have: redrive envelope list)"
+    result = call("worker", *JOBS, "--burst", cwd=tmp_path)
+    assert (result.code, result.out.count("\n")) == (0, 1)
+    assert result.out.startswith("no pending")
+    assert mentions(result.err.splitlines()[-1], "nothing", f"due {note}")
+    summary = call("worker", *JOBS, "--burst", "--processes", "2", "-o", "json", cwd=tmp_path).json
+    assert (summary["spent"], summary["due_elsewhere"]) == (True, {"count": 3, "more": False})
     with Redrive(ledger) as app:
-        worker = registered(app, ("work", 1))
-        nobody = "partly stopped: no running worker executes else (envelope 1), for which 3 deliveries"
-        assert ok("status").out.startswith(nobody)
+        worker = register_worker(app, ("work", 1))
+        headline = "partly stopped: no running worker executes else (envelope 1), for which 3 deliveries"
+        assert ok("status").out.startswith(headline)
         asyncio.run(app.ledger.retire_worker(worker))
-    ran = call("up", *JOBS, "--until-idle", cwd=tmp_path)
-    assert mentions(ran.err.splitlines()[-1], "nothing", "left", f"{told}")
+    result = call("up", *JOBS, "--until-idle", cwd=tmp_path)
+    assert mentions(result.err.splitlines()[-1], "nothing", "left", f"{note}")
 
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full
-def test_a_burst_of_several_processes_says_it_once(ledger: str, tmp_path: Path) -> None:
+def test_multi_process_burst_prints_one_summary(ledger: str, tmp_path: Path) -> None:
     for number in range(4):
         enqueue(str(number), handler="hang", payload="0.3")
-    ran = call("worker", *JOBS, "--burst", "--processes", "2", "--slots", "1", cwd=tmp_path)
-    assert (ran.code, ran.out) == (0, "no pending deliveries\n")
+    result = call("worker", *JOBS, "--burst", "--processes", "2", "--slots", "1", cwd=tmp_path)
+    assert (result.code, result.out) == (0, "no pending deliveries\n")
     assert len(set((tmp_path / "hanging").read_text().split())) == 2
     assert ok("status", "-o", "json").json["dispositions"]["delivered"]["count"] == 4
 
 
 @pytest.mark.promise("status-due")
 @pytest.mark.full
-def test_what_gates_keep_back_starts_no_burst_and_is_told_by_one(ledger: str, tmp_path: Path) -> None:
+def test_paused_deliveries_are_reported_as_throttled_not_due(ledger: str, tmp_path: Path) -> None:
     for number in range(3):
         enqueue(str(number), "--tenant", "acme")
     ok("pause", "--tenant", "acme", "--reason", "deploy", "--actor", "ops")
-    shown = ok("status", "--due", "-o", "json").json
-    kept = {"count": 3, "more": False}
-    assert (shown["due"]["count"], shown["kept_back"], shown["next_due_at"]) == (0, kept, None)
+    status = ok("status", "--due", "-o", "json").json
+    throttled = {"count": 3, "more": False}
+    assert (status["due"]["count"], status["kept_back"], status["next_due_at"]) == (0, throttled, None)
     assert re.fullmatch(r"0 due; 3 more \D+; 0 running; nothing \D+", ok("status", "--due").out)
-    ran = call("worker", *JOBS, "--burst", cwd=tmp_path)
-    assert ran.code == 0
-    assert re.fullmatch(r"3 due \D+throttled; nothing \D+", ran.out)
-    assert re.search("3 due .*redrive why", ran.err.splitlines()[-1])
+    result = call("worker", *JOBS, "--burst", cwd=tmp_path)
+    assert result.code == 0
+    assert re.fullmatch(r"3 due \D+throttled; nothing \D+", result.out)
+    assert re.search("3 due .*redrive why", result.err.splitlines()[-1])
     ok("resume", "--tenant", "acme", "--reason", "done", "--actor", "ops")
     ok("pause", "--tenant", "acme", "--reason", "deploy", "--actor", "ops", "--for", "45m")
     ended = call("worker", *JOBS, "--burst", "--processes", "2", "-o", "json", cwd=tmp_path).json
-    assert (ended["spent"], ended["kept_back"]) == (True, kept)
+    assert (ended["spent"], ended["kept_back"]) == (True, throttled)
     assert ended["next_due_at"] == ok("status", "--due", "-o", "json").json["next_due_at"], "when the pause ends"
 
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full
-def test_a_worker_that_is_stopped_does_not_say_that_nothing_is_left(ledger: str, tmp_path: Path) -> None:
+def test_stopped_worker_does_not_report_an_empty_queue(ledger: str, tmp_path: Path) -> None:
     enqueue("a", "--tenant", "acme")
     ok("pause", "--tenant", "acme", "--reason", "deploy", "--actor", "ops")
     process = spawn("worker", *JOBS, "--until-idle", cwd=tmp_path)
     try:
         until(lambda: ok("worker", "list", "-o", "json").json["items"])
         process.send_signal(signal.SIGTERM)
-        ran = finished(process)
+        result = wait_for_exit(process)
     finally:
         process.kill()
-    assert (ran.code, ran.err.splitlines()[-1]) == (0, "drained and stopped")
+    assert (result.code, result.err.splitlines()[-1]) == (0, "drained and stopped")
 
 
 @pytest.mark.parametrize("processes", ["1", "2"])
 @pytest.mark.full
-def test_a_burst_that_is_stopped_says_nothing_of_the_next(tmp_path: Path, processes: str) -> None:
+def test_stopped_burst_reports_no_next_due_time(tmp_path: Path, processes: str) -> None:
     (tmp_path / "shop.py").write_text(APP)
     (tmp_path / "redrive.toml").write_text('app = "shop:app"\n')
     assert call("init", "-q", cwd=tmp_path).code == 0
@@ -149,12 +151,12 @@ def test_a_burst_that_is_stopped_says_nothing_of_the_next(tmp_path: Path, proces
         until(lambda: call("worker", "list", "-o", "json", cwd=tmp_path).json["items"])
         pids = children(process.pid)
         process.send_signal(signal.SIGTERM)
-        ran = finished(process)
+        result = wait_for_exit(process)
     finally:
         process.kill()
     assert len(pids) == (0 if processes == "1" else 2)
-    assert ran.out.count("\n") == 1
-    assert (ran.code, ran.json) == (
+    assert result.out.count("\n") == 1
+    assert (result.code, result.json) == (
         0,
         {"spent": False, "next_due_at": None, "next_due_us": None, "due_elsewhere": None, "kept_back": None},
     )
@@ -162,7 +164,7 @@ def test_a_burst_that_is_stopped_says_nothing_of_the_next(tmp_path: Path, proces
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "expected"),
     [
         (("--burst", "--until-idle"), "cannot be combined"),
         (("--linger", "3s"), "requires --burst"),
@@ -171,61 +173,61 @@ def test_a_burst_that_is_stopped_says_nothing_of_the_next(tmp_path: Path, proces
         (("lst",), "No such command 'lst'"),
     ],
 )
-def test_what_makes_no_sense_is_refused(ledger: str, arguments: tuple[str, ...], said: str) -> None:
-    ran = run("worker", *arguments)
-    assert (ran.code, ran.out) == (2, "")
-    assert said in ran.err
+def test_invalid_worker_options_are_rejected(ledger: str, arguments: tuple[str, ...], expected: str) -> None:
+    result = run("worker", *arguments)
+    assert (result.code, result.out) == (2, "")
+    assert expected in result.err
 
 
 @pytest.mark.promise("status-due")
 @pytest.mark.full_except("sqlite")
-def test_an_autoscaler_asks_in_one_line(ledger: str) -> None:
-    ran = ok("status", "--due", "-o", "json")
-    assert ran.out.count("\n") == 1
-    none = {"count": 0, "more": False}
-    shown = ran.json
-    assert shown.pop("now_at").endswith("Z")
-    assert shown == {
-        "due": none,
+def test_status_due_prints_one_line_for_autoscalers(ledger: str) -> None:
+    result = ok("status", "--due", "-o", "json")
+    assert result.out.count("\n") == 1
+    zero = {"count": 0, "more": False}
+    status = result.json
+    assert status.pop("now_at").endswith("Z")
+    assert status == {
+        "due": zero,
         "oldest_due_us": None,
         "next_due_at": None,
         "next_due_us": None,
-        "kept_back": none,
+        "kept_back": zero,
         "leased": 0,
         "expired_leases": 0,
-        "startable": none,
+        "startable": zero,
     }
     assert re.fullmatch(r"0 due; 0 running; nothing \D+", ok("status", "--due").out)
     enqueue("a")
     enqueue("b", "--delay", "10m")
     assert ok("worker", "list", "-o", "json").json == {"items": []}, "no worker is needed to know"
-    shown = ok("status", "--due", "-o", "json").json
-    assert (shown["due"]["count"], shown["leased"]) == (1, 0)
-    assert shown["oldest_due_us"] >= 0
-    assert 0 < shown["next_due_us"] <= 600_000_000
+    status = ok("status", "--due", "-o", "json").json
+    assert (status["due"]["count"], status["leased"]) == (1, 0)
+    assert status["oldest_due_us"] >= 0
+    assert 0 < status["next_due_us"] <= 600_000_000
     line = ok("status", "--due").out
     assert re.fullmatch(r"1 due, the oldest for .+; 0 running; next due at .+Z, in .+\n", line)
-    other = run("status", "--due", "-o", "json", "--environment", "prod")
-    assert (other.code, other.out) == (4, ""), "what is not known is not 0"
-    plant_step(ledger, 900, breaking=True)
+    wrong_environment = run("status", "--due", "-o", "json", "--environment", "prod")
+    assert (wrong_environment.code, wrong_environment.out) == (4, ""), "what is not known is not 0"
+    insert_unknown_migration(ledger, 900, breaking=True)
     broken = run("status", "--due", "-o", "json")
     assert (broken.code, broken.out, broken.error["code"]) == (1, "", "ledger_version")
-    assert "swordfish" not in other.err + broken.err
+    assert "swordfish" not in wrong_environment.err + broken.err
 
 
 @pytest.mark.promise("worker-registry")
 @pytest.mark.full
-def test_the_register_shows_who_works_and_who_is_gone(ledger: str, tmp_path: Path) -> None:
+def test_worker_list_shows_running_silent_and_stale_workers(ledger: str, tmp_path: Path) -> None:
     assert ok("worker", "list").out == ""
     enqueue("a", handler="hang", payload="30")
     process = spawn("worker", *JOBS, "--drain", "0s", cwd=tmp_path)
     try:
         until(lambda: (tmp_path / "hanging").exists())
-        (shown,) = ok("worker", "list", "-o", "json").json["items"]
-        assert (shown["version"], shown["pid"], shown["leases"]) == (__version__, process.pid, 1)
-        assert shown["routes"] == [["die", 1], ["hang", 1], ["webhook", 1], ["work", 1]]
-        assert (shown["stale"], shown["started_at"] <= shown["seen_at"]) == (False, True)
-        assert json.loads(ok("worker", "list", "-o", "jsonl").out)["name"] == shown["name"]
+        (worker,) = ok("worker", "list", "-o", "json").json["items"]
+        assert (worker["version"], worker["pid"], worker["leases"]) == (__version__, process.pid, 1)
+        assert worker["routes"] == [["die", 1], ["hang", 1], ["webhook", 1], ["work", 1]]
+        assert (worker["stale"], worker["started_at"] <= worker["seen_at"]) == (False, True)
+        assert json.loads(ok("worker", "list", "-o", "jsonl").out)["name"] == worker["name"]
         head, row = ok("worker", "list").out.splitlines()
         assert head.split() == ["WORKER", "STATE", "WHERE", "VERSION", "HANDLERS", "STARTED", "SEEN", "LEASES"]
         decodes = "die v1, hang v1, webhook v1, work v1"
@@ -244,45 +246,45 @@ def test_the_register_shows_who_works_and_who_is_gone(ledger: str, tmp_path: Pat
 
 @pytest.mark.promise("envelope-list")
 @pytest.mark.full_except("sqlite")
-def test_an_operator_sees_which_decoders_live_work_needs(ledger: str) -> None:
+def test_envelope_list_shows_the_versions_that_pending_work_needs(ledger: str) -> None:
     empty = ok("envelope", "list")
     assert (empty.out, "no worker" in empty.err) == ("", True)
     enqueue("a")
     enqueue("b")
     with Redrive(ledger) as app:
-        registered(app, ("work", 1), ("work", 2), name="wrk_1")
+        register_worker(app, ("work", 1), ("work", 2), name="wrk_1")
         execute(ledger, "UPDATE {s}worker SET version = '7.0.0'")
-        registered(app, ("work", 2), name="wrk_2")
-        shown = ok("envelope", "list", "-o", "json").json
-        assert shown["complete"] is True
-        one, two = shown["items"]
-        assert (one["envelope_version"], one["waiting"]["count"], one["worker_versions"]) == (1, 2, ["7.0.0"])
-        assert (two["envelope_version"], two["policy_version"], two["workers"]) == (2, None, 2)
-        assert [json.loads(line) for line in ok("envelope", "list", "-o", "jsonl").out.splitlines()] == [one, two]
-        told = ok("envelope", "list")
-        head, first, second = told.out.splitlines()
+        register_worker(app, ("work", 2), name="wrk_2")
+        listing = ok("envelope", "list", "-o", "json").json
+        assert listing["complete"] is True
+        v1, v2 = listing["items"]
+        assert (v1["envelope_version"], v1["waiting"]["count"], v1["worker_versions"]) == (1, 2, ["7.0.0"])
+        assert (v2["envelope_version"], v2["policy_version"], v2["workers"]) == (2, None, 2)
+        assert [json.loads(line) for line in ok("envelope", "list", "-o", "jsonl").out.splitlines()] == [v1, v2]
+        result = ok("envelope", "list")
+        head, first, second = result.out.splitlines()
         assert head.split()[:6] == ["HANDLER", "ENVELOPE", "POLICY", "WAITING", "LEASED", "HELD"]
         assert re.match(r"work +v1 +\d+ +2 +0 +0 .+ 1 worker \(7\.0\.0\)$", first)
         assert re.match(rf"work +v2 +- +0 +0 +0 +- +2 workers \({re.escape(__version__)}, 7\.0\.0\)$", second), second
-        assert "decoders: work v2;" in told.err
+        assert "decoders: work v2;" in result.err
 
 
 @pytest.mark.promise("deploy-old-worker-leaves")
 @pytest.mark.full
-def test_a_worker_leaves_a_ledger_that_a_newer_release_broke(ledger: str, tmp_path: Path) -> None:
+def test_worker_exits_after_a_breaking_migration(ledger: str, tmp_path: Path) -> None:
     process = spawn("worker", *JOBS, cwd=tmp_path)
     try:
         until(lambda: ok("worker", "list", "-o", "json").json["items"])
-        plant_step(ledger, 900, breaking=True)
-        ran = finished(process)
+        insert_unknown_migration(ledger, 900, breaking=True)
+        result = wait_for_exit(process)
     finally:
         process.kill()
-    assert (ran.code, ran.out) == (1, "")
-    last = ran.err.splitlines()[-2:]
+    assert (result.code, result.out) == (1, "")
+    last = result.err.splitlines()[-2:]
     assert last[0].startswith("error: ledger ")
     assert "900 is not compatible" in last[0]
     assert mentions(last[1], "hint:", "upgrade", "nothing was changed")
-    assert "swordfish" not in ran.err
+    assert "swordfish" not in result.err
     assert execute(ledger, "SELECT count(*) FROM {s}worker WHERE stopped_at IS NULL") == [(0,)], "it ended in order"
 
 
@@ -291,8 +293,8 @@ def test_the_ledger_may_be_named_by_a_flag_too(ledger: str, tmp_path: Path) -> N
     (tmp_path / "redrive.toml").unlink()
     enqueue("a", "--ledger", ledger)
     flags = ("--ledger", ledger, *JOBS)
-    ran = call("worker", *flags, "--burst", "--processes", "2", cwd=tmp_path)
-    assert (ran.code, ran.out) == (0, "no pending deliveries\n")
-    told = call("status", "--ledger", ledger, cwd=tmp_path)
-    assert "delivered 1" in told.out
-    assert "swordfish" not in told.out + told.err + ran.err
+    result = call("worker", *flags, "--burst", "--processes", "2", cwd=tmp_path)
+    assert (result.code, result.out) == (0, "no pending deliveries\n")
+    status = call("status", "--ledger", ledger, cwd=tmp_path)
+    assert "delivered 1" in status.out
+    assert "swordfish" not in status.out + status.err + result.err

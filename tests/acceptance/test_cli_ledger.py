@@ -16,7 +16,7 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.acceptance.cli_rig import Ran, ok, run, write
+from tests.acceptance.cli_rig import CliResult, ok, run, write
 from tests.services.pgbouncer import PgBouncer
 from tests.services.postgres import PostgresServer
 from tests.wording import mentions
@@ -69,34 +69,34 @@ def plain_user(ledger: str, options: str = "") -> Iterator[tuple[str, str]]:
     query(ledger, f"DROP ROLE {name}")
 
 
-def found(*arguments: str, code: int = 1) -> dict[str, Any]:
+def run_check(*arguments: str, code: int = 1) -> dict[str, Any]:
     """What ``check`` says, by check."""
-    ran = run("check", *arguments, "-o", "json")
-    assert ran.code == code, ran
-    assert PASSWORD not in ran.out + ran.err
-    shown = ran.json
-    assert shown["ok"] is (code == 0)
-    return {item["check"]: item for item in shown["checks"]}
+    result = run("check", *arguments, "-o", "json")
+    assert result.code == code, result
+    assert PASSWORD not in result.out + result.err
+    report = result.json
+    assert report["ok"] is (code == 0)
+    return {item["check"]: item for item in report["checks"]}
 
 
-def quiet(ran: Ran, code: int = 0) -> Ran:
-    assert ran.code == code, ran
-    assert PASSWORD not in ran.out + ran.err
-    return ran
+def assert_no_password(result: CliResult, code: int = 0) -> CliResult:
+    assert result.code == code, result
+    assert PASSWORD not in result.out + result.err
+    return result
 
 
 # --- init and migrate
 
 
 @pytest.mark.promise("postgres-url")
-def test_init_makes_a_schema_and_says_what_to_do_next(ledger: str, folder: Path) -> None:
-    shown = ledger.replace(f":{PASSWORD}", "")
-    ran = quiet(run("init"))
-    assert ran.out == f"created ledger {shown} for environment 'development'\n"
-    assert "redrive up" in ran.err
-    again = quiet(run("init", "-o", "json"))
-    assert again.json == {
-        "ledger": shown,
+def test_init_creates_the_schema_and_prints_the_next_step(ledger: str, folder: Path) -> None:
+    redacted_url = ledger.replace(f":{PASSWORD}", "")
+    result = assert_no_password(run("init"))
+    assert result.out == f"created ledger {redacted_url} for environment 'development'\n"
+    assert "redrive up" in result.err
+    second = assert_no_password(run("init", "-o", "json"))
+    assert second.json == {
+        "ledger": redacted_url,
         "path": None,
         "environment": "development",
         "steps": [],
@@ -107,46 +107,46 @@ def test_init_makes_a_schema_and_says_what_to_do_next(ledger: str, folder: Path)
 
 
 @pytest.mark.promise("postgres-migrations")
-def test_migrate_makes_no_schema_but_prints_what_would(ledger: str) -> None:
-    ran = quiet(run("migrate"), 1)
-    assert "redrive init" in ran.err
-    script = quiet(run("migrate", "--sql")).out
+def test_migrate_does_not_create_the_schema_but_prints_its_sql(ledger: str) -> None:
+    result = assert_no_password(run("migrate"), 1)
+    assert "redrive init" in result.err
+    script = assert_no_password(run("migrate", "--sql")).out
     assert "CREATE SCHEMA redrive;" in script
-    assert "schema" in found()
+    assert "schema" in run_check()
     query(ledger, script)
-    assert "up to date" in quiet(run("migrate")).out
-    assert quiet(run("migrate", "--sql", "-o", "json")).json == {"pending": False, "sql": ""}
+    assert "up to date" in assert_no_password(run("migrate")).out
+    assert assert_no_password(run("migrate", "--sql", "-o", "json")).json == {"pending": False, "sql": ""}
 
 
 @pytest.mark.promise("deploy-two-phases")
-def test_migrate_goes_in_two_phases(ledger: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_migrate_runs_in_two_phases(ledger: str, monkeypatch: pytest.MonkeyPatch) -> None:
     ok("init")
     monkeypatch.setattr(rules, "load", lambda package: (*ALL, ADDING, CONTRACT))
-    assert found()["schema"]["state"] == "failed"
-    first = quiet(run("migrate"))
+    assert run_check()["schema"]["state"] == "failed"
+    first = assert_no_password(run("migrate"))
     assert first.out == f"applied 1 migration: {ADDING.label}\n"
     assert f"pending: {CONTRACT.label}" in first.err
     assert f"once every worker runs redrive {__version__}, run: redrive migrate --finish" in first.err
-    assert "redrive migrate --finish" in found()["second phase"]["advice"]
+    assert "redrive migrate --finish" in run_check()["second phase"]["advice"]
     query(
         ledger,
         "INSERT INTO redrive.worker (name, host, pid, version, routes, started_at, seen_at)"
         " SELECT 'w', 'host-a', 77, '0.0.9', '[]', 0, redrive.clock_us()",
     )
-    again = quiet(run("migrate", "-o", "json")).json
-    assert (again["steps"], again["pending"]) == ([], [CONTRACT.label])
-    refused = quiet(run("migrate", "--finish", "-o", "json"), 6)
+    second = assert_no_password(run("migrate", "-o", "json")).json
+    assert (second["steps"], second["pending"]) == ([], [CONTRACT.label])
+    refused = assert_no_password(run("migrate", "--finish", "-o", "json"), 6)
     assert refused.error["code"] == "conflict"
     assert "host-a (pid 77, redrive 0.0.9)" in refused.error["message"]
-    assert quiet(run("migrate", "--force"), 2).err.startswith("error: --force requires --finish")
-    assert quiet(run("migrate", "--finish", "--force")).out == f"applied 1 migration: {CONTRACT.label}\n"
+    assert assert_no_password(run("migrate", "--force"), 2).err.startswith("error: --force requires --finish")
+    assert assert_no_password(run("migrate", "--finish", "--force")).out == f"applied 1 migration: {CONTRACT.label}\n"
 
 
-def test_another_environment_is_exit_4(ledger: str) -> None:
+def test_environment_mismatch_exits_4(ledger: str) -> None:
     ok("init", "--environment", "prod")
     for arguments in (["init"], ["migrate"], ["migrate", "--sql"], ["check"]):
-        ran = quiet(run(*arguments, "--environment", "staging", "-o", "json"), 4)
-        assert ran.error["code"] == "environment_mismatch"
+        result = assert_no_password(run(*arguments, "--environment", "staging", "-o", "json"), 4)
+        assert result.error["code"] == "environment_mismatch"
 
 
 # --- passwords
@@ -154,9 +154,9 @@ def test_another_environment_is_exit_4(ledger: str) -> None:
 
 @pytest.mark.promise("postgres-url")
 def test_config_leaves_the_password_out(ledger: str, folder: Path) -> None:
-    shown = ledger.replace(f":{PASSWORD}", "")
-    assert quiet(run("config", "-o", "json")).json["settings"]["ledger"]["value"] == shown
-    assert shown in quiet(run("config")).out
+    redacted_url = ledger.replace(f":{PASSWORD}", "")
+    assert assert_no_password(run("config", "-o", "json")).json["settings"]["ledger"]["value"] == redacted_url
+    assert redacted_url in assert_no_password(run("config")).out
     assert PASSWORD not in repr(Settings(ledger=ledger)) + repr(PostgresUrl.parse(ledger))
 
 
@@ -164,27 +164,27 @@ def test_config_leaves_the_password_out(ledger: str, folder: Path) -> None:
 def test_two_ledgers_that_differ_are_named_without_their_passwords(ledger: str, folder: Path) -> None:
     text = f'from redrive import Redrive\napp = Redrive("{ledger}x")\n'
     write(folder, [("two_servers.py", text)])
-    ran = quiet(run("check", "--app", "two_servers:app", "-o", "json"), 2)
-    assert f"{ledger.replace(':' + PASSWORD, '')}x" in ran.error["message"]
+    result = assert_no_password(run("check", "--app", "two_servers:app", "-o", "json"), 2)
+    assert f"{ledger.replace(':' + PASSWORD, '')}x" in result.error["message"]
 
 
 @pytest.mark.promise("postgres-url")
 @pytest.mark.parametrize("command", ["init", "migrate", "check"])
-def test_what_cannot_be_reached_is_said_without_the_password(command: str, postgres: PostgresServer) -> None:
+def test_connection_errors_omit_the_password(command: str, postgres: PostgresServer) -> None:
     for url, code in (
         (f"postgresql://u:{PASSWORD}@127.0.0.1:1/d", 1),
         (f"postgresql://u:{PASSWORD}@127.0.0.1:{postgres.port}/postgres", 1),
         (f"postgresql://postgres:{PASSWORD}@127.0.0.1:{postgres.port}/nowhere", 1),
         (f"postgresql://u:a@{PASSWORD}@127.0.0.1:{postgres.port}/postgres", 2),
     ):
-        error = quiet(run(command, "--ledger", url, "-o", "json"), code).error
+        error = assert_no_password(run(command, "--ledger", url, "-o", "json"), code).error
         assert error["message"]
         assert error["hint"]
 
 
 @pytest.mark.promise("postgres-url")
 @pytest.mark.parametrize(
-    ("url", "shown"),
+    ("url", "redacted_url"),
     [
         ("postgresql://u:hunter2@h:5/d?schema=s", "postgresql://u@h:5/d?schema=s"),
         ("postgres://h/d?password=hunter2&schema=s&sslpassword=hunter2", "postgresql://h/d?schema=s"),
@@ -199,56 +199,58 @@ def test_what_cannot_be_reached_is_said_without_the_password(command: str, postg
         ("sqlite:///a.db", "sqlite:///a.db"),
     ],
 )
-def test_a_url_is_shown_without_what_could_be_a_password(url: str, shown: str) -> None:
-    assert opening.where(url) == shown
+def test_displayed_url_omits_possible_passwords(url: str, redacted_url: str) -> None:
+    assert opening.where(url) == redacted_url
 
 
 @pytest.mark.parametrize("password", ["hun#ter2", "hun@ter2", "hun/ter2", "hun?ter2"])
-def test_a_password_that_moves_the_urls_borders_is_to_be_encoded(password: str) -> None:
-    ran = run("check", "--ledger", f"postgresql://u:{password}@h/d", "-o", "json")
-    assert (ran.code, ran.error["hint"].partition(" ")[0]) == (2, "percent-encode")
-    assert "ter2" not in ran.out + ran.err
+def test_password_with_url_delimiters_gets_a_percent_encoding_hint(password: str) -> None:
+    result = run("check", "--ledger", f"postgresql://u:{password}@h/d", "-o", "json")
+    assert (result.code, result.error["hint"].partition(" ")[0]) == (2, "percent-encode")
+    assert "ter2" not in result.out + result.err
 
 
 @pytest.mark.parametrize("url", ["mysql://u@h/d", "postgresql+psycopg://u@h/d"])
-def test_another_scheme_is_told_both_that_there_are(url: str) -> None:
-    ran = run("check", "--ledger", url, "-o", "json")
-    assert (ran.code, "sqlite:///" in ran.error["hint"]) == (2, True)
-    assert "postgresql://user@host/database (no +driver)" in ran.error["hint"]
+def test_unsupported_scheme_hint_lists_the_supported_ones(url: str) -> None:
+    result = run("check", "--ledger", url, "-o", "json")
+    assert (result.code, "sqlite:///" in result.error["hint"]) == (2, True)
+    assert "postgresql://user@host/database (no +driver)" in result.error["hint"]
 
 
 @pytest.mark.full
 def test_several_hosts_are_tried_in_turn(ledger: str, postgres: PostgresServer) -> None:
-    several = ledger.replace(f"127.0.0.1:{postgres.port}", f"127.0.0.1:1,127.0.0.1:{postgres.port}")
-    shown = several.replace(f":{PASSWORD}", "")
-    assert quiet(run("init", "--ledger", several)).out.startswith(f"created ledger {shown} ")
-    assert found("--ledger", several)["ledger"]["value"] == shown
-    error = quiet(run("check", "--ledger", several.replace(f":{postgres.port}", ":2"), "-o", "json"), 1).error
-    assert error["message"].startswith(f"ledger {shown.replace(f':{postgres.port}', ':2')} cannot be reached: ")
+    multi_host_url = ledger.replace(f"127.0.0.1:{postgres.port}", f"127.0.0.1:1,127.0.0.1:{postgres.port}")
+    redacted_url = multi_host_url.replace(f":{PASSWORD}", "")
+    assert assert_no_password(run("init", "--ledger", multi_host_url)).out.startswith(f"created ledger {redacted_url} ")
+    assert run_check("--ledger", multi_host_url)["ledger"]["value"] == redacted_url
+    error = assert_no_password(
+        run("check", "--ledger", multi_host_url.replace(f":{postgres.port}", ":2"), "-o", "json"), 1
+    ).error
+    assert error["message"].startswith(f"ledger {redacted_url.replace(f':{postgres.port}', ':2')} cannot be reached: ")
     assert run("check", "--ledger", "postgresql://h:5,i:x/d").code == 2
 
 
-def test_who_is_turned_away_is_told_why_and_what_to_do(ledger: str, postgres: PostgresServer) -> None:
-    def told(url: str) -> tuple[str, str, str]:
-        error = quiet(run("init", "--ledger", url, "-o", "json"), 1).error
+def test_refused_connection_reports_its_cause_and_a_hint(ledger: str, postgres: PostgresServer) -> None:
+    def init_error(url: str) -> tuple[str, str, str]:
+        error = assert_no_password(run("init", "--ledger", url, "-o", "json"), 1).error
         assert error["message"].startswith(f"ledger {url.replace(f':{PASSWORD}', '')} ")
         return error["code"], error["message"], error["hint"]
 
-    code, message, hint = told(ledger.replace("postgres:", "nobody:"))
+    code, message, hint = init_error(ledger.replace("postgres:", "nobody:"))
     assert (code, hint) == ("ledger_unavailable", "check user, password and pg_hba.conf")
     assert "login" in message
-    code, message, hint = told(ledger + "_not")
+    code, message, hint = init_error(ledger + "_not")
     assert (code, hint) == ("not_a_ledger", "create the database first")
-    code, message, hint = told(ledger.replace(f":{postgres.port}", ":1"))
+    code, message, hint = init_error(ledger.replace(f":{postgres.port}", ":1"))
     assert code == "ledger_unavailable"
     assert mentions(hint, "host", "port", "user", "database")
     with plain_user(ledger, "CONNECTION LIMIT 0") as (_, url):
-        code, message, hint = told(url)
+        code, message, hint = init_error(url)
     assert (code, "max_connections" in hint) == ("ledger_unavailable", True)
 
 
 @pytest.mark.parametrize(
-    ("words", "hint"),
+    ("server_message", "hint"),
     [
         ('FATAL:  password authentication failed for user "u"', "check user, password and pg_hba.conf"),
         ("fe_sendauth: no password supplied", "check user, password and pg_hba.conf"),
@@ -260,16 +262,16 @@ def test_who_is_turned_away_is_told_why_and_what_to_do(ledger: str, postgres: Po
         ("FATAL:  Passwort-Authentifizierung fehlgeschlagen", "check host, port, user and database"),
     ],
 )
-def test_a_servers_last_words_are_understood(words: str, hint: str) -> None:
+def test_server_connection_errors_are_mapped_to_hints(server_message: str, hint: str) -> None:
     class Refused(psycopg.OperationalError):
         pgconn = object()  # type: ignore[assignment]
 
-    error = translate(Refused(f'connection failed: connection to server at "h", port 1 failed: {words}'), "x")
+    error = translate(Refused(f'connection failed: connection to server at "h", port 1 failed: {server_message}'), "x")
     assert error is not None
     assert hint in str(error.hint)
 
 
-def test_urls_of_one_ledger_are_the_same() -> None:
+def test_equivalent_ledger_urls_compare_as_the_same() -> None:
     assert opening.same("postgres://a:x@h/d", "postgresql://b:y@h/d?schema=redrive")
     assert not opening.same("postgresql://h/d", "postgresql://h/d?schema=other")
     assert not opening.same("postgresql://h/d", "sqlite:///d")
@@ -279,8 +281,8 @@ def test_urls_of_one_ledger_are_the_same() -> None:
 @pytest.mark.promise("postgres-url")
 def test_a_missing_driver_says_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "psycopg", None)
-    ran = run("init", "--ledger", "postgresql://h/d", "-o", "json")
-    assert (ran.code, ran.error["hint"]) == (2, "pip install 'redrive[postgres]'")
+    result = run("init", "--ledger", "postgresql://h/d", "-o", "json")
+    assert (result.code, result.error["hint"]) == (2, "pip install 'redrive[postgres]'")
     with pytest.raises(ConfigError, match="psycopg"):
         opening.open_ledger("postgresql://h/d", "development")
 
@@ -290,61 +292,61 @@ def test_a_missing_driver_says_what_to_install(monkeypatch: pytest.MonkeyPatch) 
 
 @pytest.mark.promise("postgres-check")
 @pytest.mark.full
-def test_check_says_what_is_wrong_with_the_server_and_what_to_do(ledger: str) -> None:
-    shown = found()
-    assert shown["schema"]["advice"] == "run: redrive init"
+def test_check_reports_unsafe_server_settings_with_advice(ledger: str) -> None:
+    findings = run_check()
+    assert findings["schema"]["advice"] == "run: redrive init"
     ok("init")
-    shown = found()  # the tests' server runs without fsync
-    assert {name for name, item in shown.items() if item["state"] == "failed"} == {"fsync"}
-    assert shown["fsync"]["advice"].startswith("set fsync = on")
-    assert shown["full_page_writes"]["state"] == "warning"
+    findings = run_check()  # the tests' server runs without fsync
+    assert {name for name, item in findings.items() if item["state"] == "failed"} == {"fsync"}
+    assert findings["fsync"]["advice"].startswith("set fsync = on")
+    assert findings["full_page_writes"]["state"] == "warning"
     for name in ("autovacuum", "synchronous_commit", "pooler", "privileges", "connections", "clock", "environment"):
-        assert shown[name]["state"] == "ok", shown[name]
-    assert "PostgreSQL" in shown["server"]["value"]
+        assert findings[name]["state"] == "ok", findings[name]
+    assert "PostgreSQL" in findings["server"]["value"]
     with plain_user(ledger) as (name, url):
         query(ledger, f"ALTER ROLE {name} SET synchronous_commit = off")
         query(ledger, f"ALTER ROLE {name} SET default_transaction_isolation = 'serializable'")
         query(ledger, f"ALTER ROLE {name} SET default_transaction_read_only = on")
-        shown = found("--ledger", url)
-    assert shown["synchronous_commit"]["state"] == "warning"
-    assert "40001" in shown["default_transaction_isolation"].pop("advice")
-    assert shown["default_transaction_isolation"] == {
+        findings = run_check("--ledger", url)
+    assert findings["synchronous_commit"]["state"] == "warning"
+    assert "40001" in findings["default_transaction_isolation"].pop("advice")
+    assert findings["default_transaction_isolation"] == {
         "check": "default_transaction_isolation",
         "value": "serializable",
         "state": "warning",
     }
-    assert shown["default_transaction_read_only"]["state"] == "failed"
+    assert findings["default_transaction_read_only"]["state"] == "failed"
 
 
 @pytest.mark.promise("postgres-check")
-def test_check_says_what_a_user_lacks(ledger: str) -> None:
+def test_check_reports_missing_privileges(ledger: str) -> None:
     ok("init")
     with plain_user(ledger, "CONNECTION LIMIT 3") as (_, url):
-        shown = found("--ledger", url)
-        assert "lacks USAGE on schema redrive" in shown["privileges"]["value"]
-        assert "more" in shown["privileges"]["value"]
-        assert shown["connections"]["state"] == "warning"
-        assert "the user's CONNECTION LIMIT" in shown["connections"]["value"]
-        query(ledger, shown["privileges"]["advice"])
-        assert found("--ledger", url)["privileges"]["state"] == "ok", "the grants are what was missing"
+        findings = run_check("--ledger", url)
+        assert "lacks USAGE on schema redrive" in findings["privileges"]["value"]
+        assert "more" in findings["privileges"]["value"]
+        assert findings["connections"]["state"] == "warning"
+        assert "the user's CONNECTION LIMIT" in findings["connections"]["value"]
+        query(ledger, findings["privileges"]["advice"])
+        assert run_check("--ledger", url)["privileges"]["state"] == "ok", "the grants are what was missing"
 
 
 @pytest.mark.promise("postgres-pooler")
 @pytest.mark.full
-def test_check_sees_a_pooler_that_shares_sessions(ledger: str, postgres: PostgresServer) -> None:
+def test_check_detects_a_transaction_pooler(ledger: str, postgres: PostgresServer) -> None:
     ok("init")
     database = ledger.rpartition("/")[2]
     with PgBouncer.start(postgres) as pooler:
-        assert found("--ledger", pooler.url(database))["pooler"]["state"] == "ok"
-        trusting = found("--ledger", pooler.url(database, pooled="off"))["pooler"]
-        assert (trusting["state"], trusting["value"]) == ("failed", "one session per transaction")
-        assert "add pooled=on" in trusting["advice"]
-        deaf = found("--ledger", pooler.url(database, pooled="on", notify="on"))["pooler"]
-        assert (deaf["state"], "notify=on" in deaf["advice"]) == ("failed", True)
-        fitting = found("--ledger", pooler.url(database, pooled="on"))["pooler"]
-        assert (fitting["state"], fitting["value"]) == ("ok", "one session per transaction")
-        made = ok("init", "--ledger", pooler.url(database, pooled="on", schema="through_it"), "-o", "json").json
-        assert made["created"], "migrations go through it too"
+        assert run_check("--ledger", pooler.url(database))["pooler"]["state"] == "ok"
+        pooled_off = run_check("--ledger", pooler.url(database, pooled="off"))["pooler"]
+        assert (pooled_off["state"], pooled_off["value"]) == ("failed", "one session per transaction")
+        assert "add pooled=on" in pooled_off["advice"]
+        notify_on = run_check("--ledger", pooler.url(database, pooled="on", notify="on"))["pooler"]
+        assert (notify_on["state"], "notify=on" in notify_on["advice"]) == ("failed", True)
+        pooled_on = run_check("--ledger", pooler.url(database, pooled="on"))["pooler"]
+        assert (pooled_on["state"], pooled_on["value"]) == ("ok", "one session per transaction")
+        initialized = ok("init", "--ledger", pooler.url(database, pooled="on", schema="through_it"), "-o", "json").json
+        assert initialized["created"], "migrations go through it too"
 
 
 @pytest.mark.promise("postgres-settings-hold")
@@ -375,7 +377,7 @@ def test_pooled_mode_is_selected_automatically(ledger: str, postgres: PostgresSe
         "Feature not supported: RDS Proxy currently doesn't support command-line options.",
     ],
 )
-def test_each_poolers_refusal_is_understood(refusal: str) -> None:
+def test_pooler_startup_errors_are_reported_as_config_errors(refusal: str) -> None:
     """From a server that says nothing else."""
 
     class Pooler(socketserver.StreamRequestHandler):
@@ -392,7 +394,7 @@ def test_each_poolers_refusal_is_understood(refusal: str) -> None:
     with socketserver.TCPServer(("127.0.0.1", 0), Pooler) as server:
         threading.Thread(target=server.serve_forever, args=(0.02,)).start()
         try:
-            ran = run(
+            result = run(
                 "status",
                 "--ledger",
                 f"postgresql://shop@127.0.0.1:{server.server_address[1]}/shop?pooled=off",
@@ -401,21 +403,21 @@ def test_each_poolers_refusal_is_understood(refusal: str) -> None:
             )
         finally:
             server.shutdown()
-    assert (ran.code, ran.error["code"]) == (2, "config")
+    assert (result.code, result.error["code"]) == (2, "config")
 
 
 @pytest.mark.promise("postgres-check")
 @pytest.mark.full
-def test_check_of_a_file(folder: Path) -> None:
+def test_check_on_a_sqlite_ledger(folder: Path) -> None:
     assert run("check").code == 1
     (folder / "redrive.db").touch()
-    assert found()["schema"]["advice"] == "run: redrive init"
+    assert run_check()["schema"]["advice"] == "run: redrive init"
     ok("init")
-    shown = found(code=0)
-    assert {item["state"] for name, item in shown.items() if name != "sqlite"} == {"ok"}
+    findings = run_check(code=0)
+    assert {item["state"] for name, item in findings.items() if name != "sqlite"} == {"ok"}
     table = ok("check").out.splitlines()
     assert table[0].split() == ["CHECK", "STATE", "VALUE", "WHAT", "TO", "DO"]
-    assert len(table) == len(shown) + 1
+    assert len(table) == len(findings) + 1
 
 
 @pytest.mark.promise("ledger-checkpoint")
@@ -434,20 +436,20 @@ def test_check_of_a_file(folder: Path) -> None:
     ],
 )
 @pytest.mark.full_except("3.44.6-ok")
-def test_check_names_the_versions_that_lose_commits_beside_a_checkpoint(
+def test_check_warns_about_sqlite_versions_with_the_wal_reset_bug(
     monkeypatch: pytest.MonkeyPatch, version: str, state: str
 ) -> None:
     """As https://www.sqlite.org/wal.html#the_wal_reset_bug lists them."""
     ok("init")
     monkeypatch.setattr(sqlite3, "sqlite_version", version)
     monkeypatch.setattr(sqlite3, "sqlite_version_info", tuple(map(int, version.split("."))))
-    shown = found(code=0)["sqlite"]
-    assert (shown["state"], shown["value"]) == (state, version)
-    assert ("PRAGMA wal_autocheckpoint = 0" in (shown["advice"] or "")) is (state == "warning")
+    finding = run_check(code=0)["sqlite"]
+    assert (finding["state"], finding["value"]) == (state, version)
+    assert ("PRAGMA wal_autocheckpoint = 0" in (finding["advice"] or "")) is (state == "warning")
 
 
 @pytest.mark.promise("postgres-clock")
-def test_a_clock_that_is_off_is_a_warning_and_a_slow_answer_is_not() -> None:
+def test_clock_skew_warns_unless_latency_explains_it() -> None:
     assert checks.clock(1_500_000, 1_000, "the server").state == "warning"
     assert checks.clock(-1_500_000, 1_000, "the server").state == "warning"
     assert checks.clock(1_500_000, 700_000, "the server").state == "ok"

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.acceptance.cli_rig import APP, call, environment, finished, ok, run, spawn, until
+from tests.acceptance.cli_rig import APP, call, environment, ok, run, spawn, until, wait_for_exit
 from tests.wording import mentions
 
 from redrive import Redrive
@@ -40,7 +40,7 @@ def configure(folder: Path, url: str, *tables: str) -> None:
     (folder / "redrive.toml").write_text(settings + "\n".join(tables))
 
 
-def listed() -> dict[str, dict[str, Any]]:
+def list_limits() -> dict[str, dict[str, Any]]:
     """By ``kind name``."""
     return {f"{item['kind']} {item['name']}".strip(): item for item in ok("limit", "list", "-o", "jsonl").lines}
 
@@ -58,8 +58,8 @@ def audit(url: str) -> list[tuple[Any, ...]]:
 def test_limits_are_set_listed_changed_and_cleared(ledger: str) -> None:
     assert ok("limit", "list", "-o", "json").json == {"items": []}
     assert "no limits" in run("limit", "list").err
-    ran = ok("limit", "set", "--tenant", "trial", "--rate", "500/h", "--burst", "20", "--max-waiting", "10000")
-    assert ran.out == "tenant trial: 500/h, burst 20; 10,000 waiting, then refuse\n"
+    result = ok("limit", "set", "--tenant", "trial", "--rate", "500/h", "--burst", "20", "--max-waiting", "10000")
+    assert result.out == "tenant trial: 500/h, burst 20; 10,000 waiting, then refuse\n"
     ok("limit", "set", "--all", "--rate", "200/s")
     ok("limit", "set", "--handler", "mail", "--concurrency", "5", "--reason", "one mail server", "--actor", "ada@host")
     ok("limit", "set", "--tenant", "gold", "--weight", "3")
@@ -76,7 +76,7 @@ def test_limits_are_set_listed_changed_and_cleared(ledger: str) -> None:
         "when_full": "flag",
         "origin": "operator",
     }
-    assert list(listed()) == ["all", "handler mail", "tenant gold", "tenant trial", "credential shared"]
+    assert list(list_limits()) == ["all", "handler mail", "tenant gold", "tenant trial", "credential shared"]
     table = ok("limit", "list").out.splitlines()
     assert table[0].split() == ["GATE", "LIMITS", "IN", "USE", "CLOSED", "SET", "BY"]
     assert [" ".join(row.split()) for row in table[1:4]] == [
@@ -87,13 +87,13 @@ def test_limits_are_set_listed_changed_and_cleared(ledger: str) -> None:
     assert mentions(ok("limit", "clear", "--handler", "mail", "--reason", "two now").out, "cleared", "handler mail")
     cleared = ok("limit", "clear", "--all", "-o", "json").json
     assert cleared == {"kind": "all", "name": "", "cleared": True}
-    assert list(listed()) == ["tenant gold", "tenant trial", "credential shared"]
+    assert list(list_limits()) == ["tenant gold", "tenant trial", "credential shared"]
     assert [row for row in audit(ledger) if row[2] == "handler mail"] == [
         ("ada@host", "limit.set", "handler mail", "one mail server"),
         ("ops@host", "limit.cleared", "handler mail", "two now"),
     ]
-    again = run("limit", "clear", "--all", "-o", "json")
-    assert (again.code, again.error["code"]) == (1, "not_found")
+    repeated = run("limit", "clear", "--all", "-o", "json")
+    assert (repeated.code, repeated.error["code"]) == (1, "not_found")
 
 
 @pytest.mark.parametrize(
@@ -117,68 +117,70 @@ def test_limits_are_set_listed_changed_and_cleared(ledger: str) -> None:
     ],
 )
 @pytest.mark.full_except("sqlite-arguments0")
-def test_a_wrong_limit_says_what_to_do_and_changes_nothing(
+def test_invalid_limit_is_rejected_with_a_hint_and_changes_nothing(
     ledger: str, arguments: list[str], message: str, hint: str | None
 ) -> None:
-    ran = run("limit", "set", *arguments, "-o", "json")
-    assert (ran.code, ran.out) == (2, "")
-    assert message in ran.error["message"]
-    assert hint is None or hint in ran.error["hint"]
-    assert listed() == {}
+    result = run("limit", "set", *arguments, "-o", "json")
+    assert (result.code, result.out) == (2, "")
+    assert message in result.error["message"]
+    assert hint is None or hint in result.error["hint"]
+    assert list_limits() == {}
     assert audit(ledger) == []
 
 
 @pytest.mark.full
-def test_a_destination_goes_by_name_or_id_and_a_handlers_own_by_what_it_is_called(ledger: str) -> None:
+def test_limit_accepts_a_destination_name_id_or_job_label(ledger: str) -> None:
     ok("destination", "add", "acme", "https://example.com/a", "--tenant", "t1", "--no-input")
-    made = ok("destination", "show", "acme", "--tenant", "t1", "-o", "json").json
-    identity = made["destination_id"]
+    destination = ok("destination", "show", "acme", "--tenant", "t1", "-o", "json").json
+    identity = destination["destination_id"]
     ok("limit", "set", "--destination", "acme", "--tenant", "t1", "--rate", "5/s")
     ok("limit", "set", "--destination", identity, "--concurrency", "4")
-    (one,) = listed().values()
-    assert (one["kind"], one["name"], one["rate"], one["concurrency"]) == ("destination", identity, "5/s", 4)
+    (limit,) = list_limits().values()
+    assert (limit["kind"], limit["name"], limit["rate"], limit["concurrency"]) == ("destination", identity, "5/s", 4)
     assert "destination acme" in ok("limit", "list").out
     smtp = run("limit", "set", "--destination", "smtp", "--rate", "1/s")
     assert (smtp.code, smtp.err.splitlines()[0]) == (1, "error: unknown destination 'smtp'")
     ok("limit", "set", "--destination", "smtp", "--as-is", "--rate", "1/s")
-    assert "destination smtp" in listed()
+    assert "destination smtp" in list_limits()
     unknown = run("limit", "set", "--destination", "dst_" + "0" * 26, "--rate", "1/s", "-o", "json")
     assert (unknown.code, unknown.error["code"]) == (1, "not_found")
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_blocked_gate_is_listed_and_let_go_with_a_reason(ledger: str) -> None:
+def test_blocked_scope_is_listed_and_unblocked_with_a_reason(ledger: str) -> None:
     with Redrive(ledger) as app:
         until = app.ledger.estimate() + 3_600_000_000
         app.ledger.transact_sync(lambda tx, now: gates.block(tx, now, ACME, until, "http_429"))
-    assert listed()["tenant acme"]["blocked_why"] == "http_429"
+    assert list_limits()["tenant acme"]["blocked_why"] == "http_429"
     assert "blocked until" in ok("limit", "list").out
     assert run("limit", "unblock", "--tenant", "acme").code == 2, "a reason is required"
     assert mentions(
         ok("limit", "unblock", "--tenant", "acme", "--reason", "they say so").out, "tenant acme", "not blocked"
     )
-    assert listed() == {}
+    assert list_limits() == {}
     assert audit(ledger) == [("ops@host", "gate.unblocked", "tenant acme", "they say so")]
     assert run("limit", "unblock", "--tenant", "acme", "--reason", "again").code == 1
 
 
 @pytest.mark.promise("limits-at-run-time")
 @pytest.mark.full
-def test_one_limit_is_taken_away_while_the_others_stay(ledger: str, tmp_path: Path) -> None:
+def test_removing_one_limit_keeps_the_others(ledger: str, tmp_path: Path) -> None:
     acme = ("limit", "set", "--tenant", "acme")
     ok(*acme, "--rate", "10/s", "--burst", "7", "--concurrency", "4", "--weight", "3", "--max-waiting", "9")
-    left = {"rate": "10/s", "burst": 7, "concurrency": 4, "weight": 3, "max_waiting": 9}
+    expected = {"rate": "10/s", "burst": 7, "concurrency": 4, "weight": 3, "max_waiting": 9}
     for name, value in (("burst", 1), ("rate", None), ("concurrency", None), ("weight", 1)):
-        shown = ok(*acme, f"--{name}", "none", "-o", "json").json
-        left |= {name: value} if name != "rate" else {"rate": None, "burst": None}
-        assert {name: shown[name] for name in left} == left
+        limit = ok(*acme, f"--{name}", "none", "-o", "json").json
+        expected |= {name: value} if name != "rate" else {"rate": None, "burst": None}
+        assert {name: limit[name] for name in expected} == expected
     ok(*acme, "--max-waiting", "none")
-    assert listed() == {}
+    assert list_limits() == {}
 
     configure(tmp_path, ledger, TABLES)
     ok("limit", "set", "--handler", "work", "--rate", "1/s")
-    back = ok("limit", "set", "--handler", "work", "--rate", "none", "-o", "json").json
-    assert (back["rate"], back["concurrency"], back["origin"]) == (None, 5, "configuration"), "as if it was cleared"
+    restored = ok("limit", "set", "--handler", "work", "--rate", "none", "-o", "json").json
+    assert (restored["rate"], restored["concurrency"], restored["origin"]) == (None, 5, "configuration"), (
+        "as if it was cleared"
+    )
     assert run("limit", "set", "--handler", "work", "--concurrency", "none").code == 6
 
 
@@ -186,22 +188,22 @@ TABLES = '[limits.all]\nrate = "100/s"\n[limits.tenant.acme]\nweight = 3\n[limit
 
 
 def work(folder: Path) -> None:
-    ran = call("worker", "--app", "shop:app", "--burst", "-q", cwd=folder)
-    assert ran.code == 0, ran
+    result = call("worker", "--app", "shop:app", "--burst", "-q", cwd=folder)
+    assert result.code == 0, result
 
 
 @pytest.mark.full
-def test_a_worker_puts_the_files_limits_in_force_and_an_operators_stay(ledger: str, tmp_path: Path) -> None:
+def test_worker_applies_configured_limits_and_keeps_operator_overrides(ledger: str, tmp_path: Path) -> None:
     configure(tmp_path, ledger, TABLES)
     ok("limit", "set", "--handler", "work", "--concurrency", "9")
     work(tmp_path)
-    found = listed()
-    assert {name: item["origin"] for name, item in found.items()} == {
+    limits = list_limits()
+    assert {name: item["origin"] for name, item in limits.items()} == {
         "all": "configuration",
         "handler work": "operator",
         "tenant acme": "configuration",
     }
-    assert (found["all"]["rate"], found["handler work"]["concurrency"], found["tenant acme"]["weight"]) == (
+    assert (limits["all"]["rate"], limits["handler work"]["concurrency"], limits["tenant acme"]["weight"]) == (
         "100/s",
         9,
         3,
@@ -211,42 +213,45 @@ def test_a_worker_puts_the_files_limits_in_force_and_an_operators_stay(ledger: s
     assert len(audit(ledger)) == entries, "each worker after the first finds them as they are"
 
     ok("limit", "clear", "--handler", "work")
-    assert (listed()["handler work"]["concurrency"], listed()["handler work"]["origin"]) == (5, "configuration")
+    assert (list_limits()["handler work"]["concurrency"], list_limits()["handler work"]["origin"]) == (
+        5,
+        "configuration",
+    )
     refused = run("limit", "clear", "--handler", "work", "-o", "json")
     assert (refused.code, refused.error["code"]) == (6, "conflict")
 
     configure(tmp_path, ledger, '[limits.all]\nrate = "50/s"\n')
     work(tmp_path)
-    assert {name: item["rate"] for name, item in listed().items()} == {"all": "50/s"}
+    assert {name: item["rate"] for name, item in list_limits().items()} == {"all": "50/s"}
     configure(tmp_path, ledger)
     work(tmp_path)
-    assert "all" in listed(), "a file that says nothing of limits changes none"
+    assert "all" in list_limits(), "a file that says nothing of limits changes none"
     configure(tmp_path, ledger, "[limits]\n")
     work(tmp_path)
-    assert listed() == {}
+    assert list_limits() == {}
 
 
 def test_config_shows_limits_and_where_they_come_from(ledger: str, tmp_path: Path) -> None:
     configure(tmp_path, ledger, TABLES)
-    shown = ok("config", "-o", "json").json["settings"]
-    assert shown["limits"] == {
+    settings = ok("config", "-o", "json").json["settings"]
+    assert settings["limits"] == {
         "value": "everything: 100/s, burst 10; tenant acme: weight 3; handler work: at most 5 at once",
         "origin": "redrive.toml",
     }
-    assert shown["breaker"]["origin"] == "default"
+    assert settings["breaker"]["origin"] == "default"
     assert " 0.25 " in ok("config").out, "a share is no length of time"
     configure(tmp_path, ledger, '[limits.tenants.acme]\nrate = "1/s"\n')
-    wrong = run("config", "-o", "json")
-    assert (wrong.code, wrong.error["hint"]) == (2, "did you mean tenant?")
+    invalid = run("config", "-o", "json")
+    assert (invalid.code, invalid.error["hint"]) == (2, "did you mean tenant?")
 
 
 @pytest.mark.promise("permits-before-reservation")
 @pytest.mark.full
-def test_what_waits_for_a_limit_costs_no_attempt_and_goes_on_when_it_is_lifted(ledger: str, tmp_path: Path) -> None:
+def test_throttled_jobs_use_no_attempts_and_run_when_the_limit_is_cleared(ledger: str, tmp_path: Path) -> None:
     ok("limit", "set", "--tenant", "acme", "--rate", "1/h", "--burst", "2")
-    known = ("--allow-unknown", "--default-policy")
+    flags = ("--allow-unknown", "--default-policy")
     for key in range(5):
-        ok("enqueue", "work", "1", "--key", str(key), "--tenant", "acme", *known, "-q")
+        ok("enqueue", "work", "1", "--key", str(key), "--tenant", "acme", *flags, "-q")
     prefix = "" if ledger.startswith("sqlite") else "{schema}."
     text = f"SELECT disposition, attempt, count(*) FROM {prefix}delivery_state GROUP BY 1, 2 ORDER BY 1, 2"
     with Redrive(ledger) as app:
@@ -257,7 +262,7 @@ def test_what_waits_for_a_limit_costs_no_attempt_and_goes_on_when_it_is_lifted(l
         process = spawn("worker", "--app", "shop:app", "-q", cwd=tmp_path)
         try:
             until(lambda: states() == [(0, 0, 3), (2, 1, 2)])
-            view = listed()["tenant acme"]
+            view = list_limits()["tenant acme"]
             assert (view["tokens"], view["utilisation"]) == (0, 1.0)
             assert view["next_token_at"] is not None
             ok("limit", "set", "--tenant", "acme", "--rate", "2/h")
@@ -266,18 +271,18 @@ def test_what_waits_for_a_limit_costs_no_attempt_and_goes_on_when_it_is_lifted(l
             until(lambda: states() == [(2, 1, 5)])
         finally:
             process.send_signal(signal.SIGTERM)
-            assert finished(process).code == 0
+            assert wait_for_exit(process).code == 0
 
 
 @pytest.mark.full_except("sqlite")
-def test_an_applications_own_limits_hold_while_it_works(ledger: str) -> None:
+def test_limits_passed_to_the_application_are_enforced(ledger: str) -> None:
     limits = {"tenant": {"acme": {"rate": "1/h", "burst": 1}}, Gate(GateKind.HANDLER, "work"): Limit(concurrency=2)}
     with Redrive(ledger, limits=limits) as app:  # type: ignore[arg-type]
-        ran: list[Any] = []
+        payloads: list[Any] = []
 
         @app.handler("work")
         async def handle(context: Any, payload: Any) -> None:
-            ran.append(payload)
+            payloads.append(payload)
 
         for key in range(3):
             app.enqueue("work", key, key=key, tenant="acme")
@@ -287,14 +292,14 @@ def test_an_applications_own_limits_hold_while_it_works(ledger: str) -> None:
             stop = asyncio.Event()
             working = asyncio.create_task(app.work(stop=stop))
             async with asyncio.timeout(20):
-                while len(ran) < 2:
+                while len(payloads) < 2:
                     await asyncio.sleep(0.01)
                 stop.set()
                 await working
 
         asyncio.run(main())
-        assert len(ran) == 2
-        assert "other" in ran
+        assert len(payloads) == 2
+        assert "other" in payloads
         views = {view.gate: view for view in app.limits.list()}
         assert views[ACME].rate == "1/h"
         assert views[Gate(GateKind.HANDLER, "work")].concurrency == 2
@@ -310,7 +315,7 @@ def test_an_applications_own_limits_hold_while_it_works(ledger: str) -> None:
         5,
     ],
 )
-def test_an_applications_wrong_limits_are_refused_at_once(limits: Any) -> None:
+def test_invalid_limits_are_rejected_by_the_constructor(limits: Any) -> None:
     with pytest.raises(InvalidInput):
         Redrive(limits=limits)
     assert Redrive(limits={ACME: Limit(Rate(1, 1_000_000))}).configured_limits == {ACME: Limit(Rate(1, 1_000_000))}

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.acceptance.cli_rig import APP, finished, ok, run, spawn, until
-from tests.acceptance.console_rig import HOUR, UNSURE, night
+from tests.acceptance.cli_rig import APP, ok, run, spawn, until, wait_for_exit
+from tests.acceptance.console_rig import HOUR, UNSURE, console_rig
 from tests.wording import mentions
 
 from redrive import Policy
@@ -31,8 +31,8 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     sys.modules.pop("shop", None)
 
 
-def enqueue(key: str, *more: str) -> str:
-    return str(ok("enqueue", "work", "{}", "--key", key, "--app", "shop:app", *more, "-o", "json").json["delivery"])
+def enqueue(key: str, *flags: str) -> str:
+    return str(ok("enqueue", "work", "{}", "--key", key, "--app", "shop:app", *flags, "-o", "json").json["delivery"])
 
 
 @contextlib.contextmanager
@@ -43,10 +43,10 @@ def worker(folder: Path) -> Iterator[None]:
         yield
     finally:
         process.terminate()
-        assert finished(process).code == 0
+        assert wait_for_exit(process).code == 0
 
 
-def done(delivery: str) -> bool:
+def is_delivered(delivery: str) -> bool:
     return state(delivery) == "delivered"
 
 
@@ -56,30 +56,35 @@ def state(delivery: str) -> str:
 
 def test_pause_and_resume_around_a_worker(folder: Path) -> None:
     paused, free = enqueue("a"), enqueue("b", "--tenant", "other")
-    said = ok("pause", "--tenant", "default", "--reason", "maintenance", "--for", "2h", "--actor", "ada")
-    assert mentions(said.out, "tenant default", "paused", "ada")
-    assert "until" in said.out
-    assert "maintenance" in said.out
+    result = ok("pause", "--tenant", "default", "--reason", "maintenance", "--for", "2h", "--actor", "ada")
+    assert mentions(result.out, "tenant default", "paused", "ada")
+    assert "until" in result.out
+    assert "maintenance" in result.out
     with worker(folder):
-        until(lambda: done(free))
-        shown = ok("delivery", "show", paused, "-o", "json").json
-        assert (shown["disposition"], shown["attempt"], shown["deferrals"]) == ("waiting", 0, 0)
+        until(lambda: is_delivered(free))
+        view = ok("delivery", "show", paused, "-o", "json").json
+        assert (view["disposition"], view["attempt"], view["deferrals"]) == ("waiting", 0, 0)
         ok("resume", "--tenant", "default", "--reason", "done")
-        until(lambda: done(paused))
+        until(lambda: is_delivered(paused))
     kinds = [entry["kind"] for entry in ok("delivery", "timeline", paused, "-o", "json").json["entries"]]
     assert kinds.index("paused") < kinds.index("resumed") < kinds.index("reserved")
-    assert "paused" not in [e["kind"] for e in ok("delivery", "timeline", free, "-o", "json").json["entries"]]
+    assert "paused" not in [event["kind"] for event in ok("delivery", "timeline", free, "-o", "json").json["entries"]]
     assert ok("verify").code == 0
 
 
 @pytest.mark.promise("pause-in-force-at-once")
 @pytest.mark.full
-def test_every_face_shows_a_pause(folder: Path) -> None:
-    delivery, other = enqueue("a"), enqueue("b", "--tenant", "other")
-    made = ok(
+def test_every_command_shows_a_pause(folder: Path) -> None:
+    delivery, unpaused = enqueue("a"), enqueue("b", "--tenant", "other")
+    created = ok(
         *("pause", "--tenant", "default", "--reason", "why not", "--age", "stop", "--actor", "ada", "-o", "json")
     ).json
-    assert (made["kind"], made["name"], made["age"], made["until_at"]) == ("tenant", "default", "stop", None)
+    assert (created["kind"], created["name"], created["age"], created["until_at"]) == (
+        "tenant",
+        "default",
+        "stop",
+        None,
+    )
 
     view = ok("status", "-o", "json").json
     (pause,) = view["pauses"]
@@ -89,23 +94,23 @@ def test_every_face_shows_a_pause(folder: Path) -> None:
         "kind": "tenant",
         "name": "default",
     }
-    assert pause["paused_at"] == made["paused_at"]
+    assert pause["paused_at"] == created["paused_at"]
     text = ok("status").out
     assert mentions(text, "tenant default", "paused", "ada")
     assert mentions(text, "until resumed", "why not", "suspended")
 
     items = {item["id"]: item["paused"] for item in ok("delivery", "list", "-o", "json").json["items"]}
-    assert items == {delivery: True, other: False}
+    assert items == {delivery: True, unpaused: False}
     lines = ok("delivery", "list").out.splitlines()
     assert [line.split()[1] for line in lines if line.startswith(delivery)] == ["paused"]
-    assert [line.split()[1] for line in lines if line.startswith(other)] == ["waiting"]
+    assert [line.split()[1] for line in lines if line.startswith(unpaused)] == ["waiting"]
 
-    shown = ok("delivery", "show", delivery, "-o", "json").json
-    assert shown["paused"] is True
-    assert [one["reason"] for one in shown["pauses"]] == ["why not"]
-    assert mentions(shown["explanation"], "paused:", at_start=True)
-    assert mentions(shown["explanation"], "tenant default", "ada")
-    assert "not expire" in shown["explanation"]
+    details = ok("delivery", "show", delivery, "-o", "json").json
+    assert details["paused"] is True
+    assert [entry["reason"] for entry in details["pauses"]] == ["why not"]
+    assert mentions(details["explanation"], "paused:", at_start=True)
+    assert mentions(details["explanation"], "tenant default", "ada")
+    assert "not expire" in details["explanation"]
     facts = ok("delivery", "show", delivery).out
     assert "paused by ada" in facts
     assert "paused" in next(line for line in facts.splitlines() if line.startswith("state"))
@@ -121,11 +126,11 @@ def test_every_face_shows_a_pause(folder: Path) -> None:
 
 
 @pytest.mark.full
-def test_destinations_are_marked_and_named(folder: Path) -> None:
+def test_paused_destinations_are_marked_in_listings(folder: Path) -> None:
     for name in ("orders", "bills"):
         ok("destination", "add", name, "https://example.com/x", "--tenant", "acme")
-    said = ok("pause", "--destination", "orders", "--tenant", "acme", "--reason", "x")
-    assert "destination orders is paused by" in said.out
+    result = ok("pause", "--destination", "orders", "--tenant", "acme", "--reason", "x")
+    assert "destination orders is paused by" in result.out
     listed = ok("destination", "list", "--tenant", "acme", "-o", "json").json["items"]
     assert {item["name"]: item["paused"] for item in listed} == {"orders": True, "bills": False}
     lines = ok("destination", "list", "--tenant", "acme").out
@@ -139,7 +144,7 @@ def test_destinations_are_marked_and_named(folder: Path) -> None:
 
 
 @pytest.mark.full
-def test_faces_call_a_destination_by_its_name(folder: Path) -> None:
+def test_commands_show_a_destination_name_instead_of_its_id(folder: Path) -> None:
     orders = ("--destination", "orders", "--tenant", "acme")
     ok("destination", "add", "orders", "https://example.com/x", "--tenant", "acme")
     failed = run("resume", *orders, "--reason", "x")
@@ -149,68 +154,68 @@ def test_faces_call_a_destination_by_its_name(folder: Path) -> None:
     (item,) = ok("delivery", "list", "-o", "json").json["items"]
     ok("pause", *orders, "--reason", "x")
     ok("resume", *orders, "--reason", "y")
-    told = ok("delivery", "timeline", item["id"]).out
-    assert "destination orders paused by" in told
-    assert "destination orders resumed by" in told
+    timeline = ok("delivery", "timeline", item["id"]).out
+    assert "destination orders paused by" in timeline
+    assert "destination orders resumed by" in timeline
     ok("limit", "set", *orders, "--rate", "5/s")
-    shown = ok("figures").out
-    assert "destination orders " in shown
-    assert "dst_" not in shown
+    statistics = ok("figures").out
+    assert "destination orders " in statistics
+    assert "dst_" not in statistics
 
 
 @pytest.mark.full
-def test_everything_is_paused_and_said_first(folder: Path) -> None:
+def test_pause_all_is_shown_in_status_and_expires(folder: Path) -> None:
     paused = enqueue("a")
     ok("pause", "--all", "--reason", "incident 7")
     assert "everything is paused by" in ok("status").out
     ok("pause", "--handler", "work", "--reason", "x")
-    ran = ok("resume", "--handler", "work", "--reason", "y")
-    assert "everything is still paused" in ran.err
+    result = ok("resume", "--handler", "work", "--reason", "y")
+    assert "everything is still paused" in result.err
     ok("pause", "--all", "--reason", "a moment more", "--for", "500ms", "--replace")
     with worker(folder):
-        until(lambda: done(paused))
+        until(lambda: is_delivered(paused))
     entries = ok("delivery", "timeline", paused, "-o", "json").json["entries"]
-    over = next(entry["facts"]["until_at"] for entry in entries if entry["facts"].get("reason") == "a moment more")
-    assert min(entry["at"] for entry in entries if entry["kind"] == "reserved") >= over
+    pause_end = next(entry["facts"]["until_at"] for entry in entries if entry["facts"].get("reason") == "a moment more")
+    assert min(entry["at"] for entry in entries if entry["kind"] == "reserved") >= pause_end
     assert ok("status", "-o", "json").json["pauses"] == []
 
 
 @pytest.mark.promise("console-doubts")
 @pytest.mark.full
-def test_resuming_tells_what_may_be_done_twice(folder: Path) -> None:
-    with night(folder / "night.db") as here:
-        here.destination("bank", policy=Policy(max_attempts=5, max_age=24 * HOUR, base=HOUR, cap=HOUR))
-        here.publish(2)
-        here.work(UNSURE)
-        here.publish()
-        there = {"REDRIVE_LEDGER": here.desk.url, "REDRIVE_ENVIRONMENT": "test"}
+def test_resume_warns_about_possible_duplicates(folder: Path) -> None:
+    with console_rig(folder / "night.db") as rig:
+        rig.destination("bank", policy=Policy(max_attempts=5, max_age=24 * HOUR, base=HOUR, cap=HOUR))
+        rig.publish(2)
+        rig.work(UNSURE)
+        rig.publish()
+        env = {"REDRIVE_LEDGER": rig.desk.url, "REDRIVE_ENVIRONMENT": "test"}
         for gate in (["--all"], ["--tenant", "acme"], ["--handler", "webhook"], ["--destination", "bank"]):
-            ok("pause", *gate, "--reason", "moving", env=there)
-            looked = ok("resume", *gate, "--dry-run", env=there)
-            assert "2 of the waiting deliveries" in looked.err
-            assert ok("status", "-o", "json", env=there).json["pauses"] != [], "nothing was resumed"
-            done = ok("resume", *gate, "--reason", "there", "-o", "json", env=there).json
-            assert done["in_doubt"] == {"count": 2, "more": False}
-        ok("pause", "--tenant", "zoe", "--as-is", "--reason", "moving", env=there)
-        assert "taken effect" not in ok("resume", "--tenant", "zoe", "--reason", "there", env=there).err
+            ok("pause", *gate, "--reason", "moving", env=env)
+            preview = ok("resume", *gate, "--dry-run", env=env)
+            assert "2 of the waiting deliveries" in preview.err
+            assert ok("status", "-o", "json", env=env).json["pauses"] != [], "nothing was resumed"
+            resumed = ok("resume", *gate, "--reason", "there", "-o", "json", env=env).json
+            assert resumed["in_doubt"] == {"count": 2, "more": False}
+        ok("pause", "--tenant", "zoe", "--as-is", "--reason", "moving", env=env)
+        assert "taken effect" not in ok("resume", "--tenant", "zoe", "--reason", "there", env=env).err
 
 
 @pytest.mark.promise("console-doubts")
 @pytest.mark.full
-def test_of_doubts_the_gate_is_asked_that_is_paused(folder: Path) -> None:
+def test_resume_checks_unknown_outcomes_on_the_scope_that_is_paused(folder: Path) -> None:
     """What handlers call so was paused before a destination was registered by that name."""
     orders = ("--destination", "orders")
     ok("pause", *orders, "--as-is", "--reason", "moving")
     ok("destination", "add", "orders", "https://example.com/x", "--tenant", "acme")
     assert "is not known" in ok("resume", *orders, "--dry-run").out
     assert "is not known" in ok("resume", *orders, "--reason", "there").out
-    nothing = run("resume", *orders, "--dry-run")
-    assert nothing.code == 1
-    assert mentions(nothing.err, "error:", "destination orders", "not paused", at_start=True)
+    not_paused = run("resume", *orders, "--dry-run")
+    assert not_paused.code == 1
+    assert mentions(not_paused.err, "error:", "destination orders", "not paused", at_start=True)
 
 
 @pytest.mark.parametrize(
-    ("arguments", "code", "said"),
+    ("arguments", "code", "expected"),
     [
         (["pause", "--all"], 2, "reason"),
         (["pause", "--all", "--reason", " "], 2, "a reason is required"),
@@ -228,20 +233,20 @@ def test_of_doubts_the_gate_is_asked_that_is_paused(folder: Path) -> None:
     ids=lambda value: " ".join(value) if isinstance(value, list) else "",
 )
 @pytest.mark.full_except("pause --all --reason  --")
-def test_wrong_command_lines_change_nothing(folder: Path, arguments: list[str], code: int, said: str) -> None:
-    ran = run(*arguments, "-o", "json")
-    assert (ran.code, ran.out) == (code, "")
-    assert said in json.dumps(ran.error)
+def test_wrong_command_lines_change_nothing(folder: Path, arguments: list[str], code: int, expected: str) -> None:
+    result = run(*arguments, "-o", "json")
+    assert (result.code, result.out) == (code, "")
+    assert expected in json.dumps(result.error)
     assert ok("status", "-o", "json").json["pauses"] == []
 
 
-def test_a_second_pause_says_by_whom_and_replaces_on_request(folder: Path) -> None:
+def test_second_pause_conflicts_unless_replace_is_passed(folder: Path) -> None:
     ok("pause", "--all", "--reason", "first", "--actor", "ada", "--for", "1h")
-    ran = run("pause", "--all", "--reason", "second", "-o", "json")
-    assert ran.code == 6
-    assert "paused by ada since" in ran.error["message"]
-    assert "first" in ran.error["message"]
-    assert "--replace" in ran.error["hint"]
+    result = run("pause", "--all", "--reason", "second", "-o", "json")
+    assert result.code == 6
+    assert "paused by ada since" in result.error["message"]
+    assert "first" in result.error["message"]
+    assert "--replace" in result.error["hint"]
     ok("pause", "--all", "--reason", "second", "--replace")
     assert [pause["reason"] for pause in ok("status", "-o", "json").json["pauses"]] == ["second"]
 
@@ -253,7 +258,7 @@ def test_one_delivery_is_held_and_released(folder: Path) -> None:
     held = ok("delivery", "hold", suspect, "--reason", "suspect", "--actor", "ada")
     assert "still expires" in held.out
     with worker(folder):
-        until(lambda: done(valid))
+        until(lambda: is_delivered(valid))
     assert state(suspect) == "waiting"
     (item,) = ok("delivery", "list", "--held", "-o", "json").json["items"]
     assert (item["id"], item["hold"]) == (suspect, "operator")
@@ -266,4 +271,4 @@ def test_one_delivery_is_held_and_released(folder: Path) -> None:
     assert undo[:3] == ["delivery", "release", suspect]
     ok(*undo)
     with worker(folder):
-        until(lambda: done(suspect))
+        until(lambda: is_delivered(suspect))

@@ -10,7 +10,7 @@ from tests.acceptance.cli_rig import APP, LOCAL, call, ok, receiver, run
 from tests.wording import mentions
 
 JOBS = ("--app", "shop:app")
-KNOWN = ("--allow-unknown", "--default-policy")
+ALLOW_UNKNOWN = ("--allow-unknown", "--default-policy")
 
 
 @pytest.fixture
@@ -27,12 +27,12 @@ def ledger(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, database: str) -> st
 
 
 def dispositions() -> dict[str, int]:
-    found = ok("status", "-o", "json").json["dispositions"]
-    return {word: count["count"] for word, count in found.items() if count["count"]}
+    counts = ok("status", "-o", "json").json["dispositions"]
+    return {state: count["count"] for state, count in counts.items() if count["count"]}
 
 
 @pytest.mark.promise("contract-on-postgresql")
-def test_the_verbs_do_on_a_server_what_they_do_on_a_file(ledger: str, tmp_path: Path) -> None:
+def test_commands_work_end_to_end_on_postgres(ledger: str, tmp_path: Path) -> None:
     assert ok("status").out.startswith("empty:")
     with receiver() as server:
         (tmp_path / "redrive.toml").write_text(LOCAL.format(port=server.port))
@@ -51,8 +51,10 @@ def test_the_verbs_do_on_a_server_what_they_do_on_a_file(ledger: str, tmp_path: 
         for event, body in (("orders.paid", "1"), ("orders.strict", "1"), ("gone.out", "1"), ("off.x", "1")):
             ok("publish", event, body, "--event-id", event)
         assert run("publish", "orders.paid", "2", "--event-id", "orders.paid").code == 6
-        ok("enqueue", "work", '"no_op"', "--key", "noop", *KNOWN)
-        later = ok("enqueue", "work", "1", "--key", "later", "--delay", "1h", *KNOWN, "-o", "json").json["delivery"]
+        ok("enqueue", "work", '"no_op"', "--key", "noop", *ALLOW_UNKNOWN)
+        later = ok("enqueue", "work", "1", "--key", "later", "--delay", "1h", *ALLOW_UNKNOWN, "-o", "json").json[
+            "delivery"
+        ]
         ok("worker", *JOBS, "--burst")
         assert dispositions() == {"waiting": 2, "delivered": 1, "no_op": 1, "dead": 2}
         status = ok("status")
@@ -62,9 +64,9 @@ def test_the_verbs_do_on_a_server_what_they_do_on_a_file(ledger: str, tmp_path: 
 
         items = ok("delivery", "list", "-o", "json").json["items"]
         assert len(items) == 6
-        pages = ok("delivery", "list", "--limit", "4", "-o", "json").json
-        rest = ok("delivery", "list", "--after", pages["next"], "-o", "json").json["items"]
-        assert [item["id"] for item in (*pages["items"], *rest)] == [item["id"] for item in items]
+        first_page = ok("delivery", "list", "--limit", "4", "-o", "json").json
+        second_page = ok("delivery", "list", "--after", first_page["next"], "-o", "json").json["items"]
+        assert [item["id"] for item in (*first_page["items"], *second_page)] == [item["id"] for item in items]
         dead = ok("delivery", "list", "--state", "dead", "-o", "json").json["items"]
         assert {item["id"] for item in dead} == {
             item["delivery"] for item in ok("dead", "list", "-o", "json").json["items"]

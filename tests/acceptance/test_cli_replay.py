@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 from tests.acceptance.cli_rig import call, ok, run, spawn
-from tests.acceptance.console_rig import HOUR, INVALID, night
+from tests.acceptance.console_rig import HOUR, INVALID, console_rig
 from tests.wording import mentions
 
 from redrive import Permanent, Policy, Redrive, WorkerSettings
@@ -73,16 +73,16 @@ def effects(shop: Path) -> list[str]:
 
 
 @pytest.mark.promise("replay-in-one-command")
-def test_what_died_is_delivered_once_the_cause_is_mended(shop: Path) -> None:
-    shown = ok("replay", *ACCOUNTING)
-    assert "12 deliveries would be replayed" in shown.out
-    assert "preview only" in shown.err
+def test_replay_delivers_dead_letters_once_the_cause_is_fixed(shop: Path) -> None:
+    preview = ok("replay", *ACCOUNTING)
+    assert "12 deliveries would be replayed" in preview.out
+    assert "preview only" in preview.err
     assert run("replay", *ACCOUNTING, "--reason", "new secret").code == 3  # nobody is there to be asked
     with worker(shop):
-        how = ("--reason", "new secret", "--rate", "100/s", "--yes", "--wait", "30s")
-        done = call("replay", *ACCOUNTING, *how, cwd=shop)
-    assert mentions(done.out, "12 selected", "12 delivered", "0 failed", "0 skipped", "0 in progress", "0 remaining")
-    assert done.code == 0
+        flags = ("--reason", "new secret", "--rate", "100/s", "--yes", "--wait", "30s")
+        result = call("replay", *ACCOUNTING, *flags, cwd=shop)
+    assert mentions(result.out, "12 selected", "12 delivered", "0 failed", "0 skipped", "0 in progress", "0 remaining")
+    assert result.code == 0
     assert len(set(effects(shop))) == len(effects(shop)) == 12
     assert "nothing would be replayed" in ok("replay", *ACCOUNTING).out
     assert ok("verify", "-o", "json").json["ok"] is True
@@ -92,52 +92,56 @@ def test_what_died_is_delivered_once_the_cause_is_mended(shop: Path) -> None:
 
 
 def test_a_replay_warns_if_no_worker_is_running(shop: Path) -> None:
-    ran = run("replay", *ACCOUNTING, "--reason", "fixed", "--yes", "--wait", "0s")
-    assert ran.code == 8
-    assert re.search(r"^warning: .*redrive worker$", ran.err, re.MULTILINE)
+    result = run("replay", *ACCOUNTING, "--reason", "fixed", "--yes", "--wait", "0s")
+    assert result.code == 8
+    assert re.search(r"^warning: .*redrive worker$", result.err, re.MULTILINE)
 
 
 @pytest.mark.full
-def test_it_does_not_succeed_while_some_were_left_out(shop: Path) -> None:
-    (one, *_) = (letter["delivery"] for letter in ok("dead", "list", "-o", "json").json["items"])
-    ok("plan", "create", one, "--reason", "this one later")
+def test_replay_exits_5_when_some_dead_letters_are_excluded(shop: Path) -> None:
+    (delivery_id, *_) = (dead_letter["delivery"] for dead_letter in ok("dead", "list", "-o", "json").json["items"])
+    ok("plan", "create", delivery_id, "--reason", "this one later")
     with worker(shop):
-        how = ("--reason", "new secret", "--rate", "100/s", "--yes", "--wait", "30s")
-        done = call("replay", *ACCOUNTING, *how, cwd=shop)
-    assert "11 selected = 11 delivered" in done.out
-    assert done.code == 5
+        flags = ("--reason", "new secret", "--rate", "100/s", "--yes", "--wait", "30s")
+        result = call("replay", *ACCOUNTING, *flags, cwd=shop)
+    assert "11 selected = 11 delivered" in result.out
+    assert result.code == 5
 
 
-def test_one_delivery_by_its_id_and_what_cannot_be_chosen(shop: Path) -> None:
-    letters = ok("dead", "list", "-o", "json").json["items"]
-    two = [letter["delivery"] for letter in letters[3:5]]
-    assert [letter["delivery"] for letter in ok("dead", "list", *two, "-o", "json").json["items"]] == two
-    assert ok("dead", "count", *two, "-o", "json").json["total"] == 2
-    released = run("replay", letters[0]["delivery"], "--reason", "looked at", "--yes", "--wait", "0s", "-o", "json")
+def test_replay_by_id_and_errors_for_invalid_selections(shop: Path) -> None:
+    dead_letters = ok("dead", "list", "-o", "json").json["items"]
+    two_ids = [dead_letter["delivery"] for dead_letter in dead_letters[3:5]]
+    assert [
+        dead_letter["delivery"] for dead_letter in ok("dead", "list", *two_ids, "-o", "json").json["items"]
+    ] == two_ids
+    assert ok("dead", "count", *two_ids, "-o", "json").json["total"] == 2
+    released = run(
+        "replay", dead_letters[0]["delivery"], "--reason", "looked at", "--yes", "--wait", "0s", "-o", "json"
+    )
     assert (released.code, released.json["selected"], released.json["under_way"]) == (8, 1, 1)
-    refused = run("replay", letters[0]["delivery"], "--reason", "looked at")
+    refused = run("replay", dead_letters[0]["delivery"], "--reason", "looked at")
     assert refused.code == 5
     assert mentions(refused.err, "excluded: 1", "waiting")
     assert "(did you mean accounting?)" in ok("dead", "list", "--destination", "acounting").err
     assert "(did you mean bill?)" in ok("dead", "count", "--handler", "bil").err
     assert "did you mean accounting?" in run("replay", "--destination", "acounting", "--reason", "new secret").err
-    for wrong in ([], [letters[1]["delivery"], "--destination", "accounting"]):
-        assert "IDs or filters" in run("replay", *wrong).err
+    for arguments in ([], [dead_letters[1]["delivery"], "--destination", "accounting"]):
+        assert "IDs or filters" in run("replay", *arguments).err
 
 
 @pytest.mark.promise("redrive-second-person")
-def test_one_plans_another_approves_and_a_third_sees_why_it_halted_itself(shop: Path) -> None:
+def test_plan_is_approved_by_a_second_user_and_reports_its_failure(shop: Path) -> None:
     assert run("plan", "rules", "--approve-over", "10").code == 2  # why?
     assert "more than 10 deliveries" in ok("plan", "rules", "--approve-over", "10", "--reason", "two people").out
     assert "approve_over 1,000 → 10" in ok("audit", "list").out
     (shop / "eleven").touch()
-    looked_at = ok("plan", "create", *ACCOUNTING).out
+    preview = ok("plan", "create", *ACCOUNTING).out
     planned = ok(
         "plan", "create", *ACCOUNTING, "--reason", "new secret", "--canary", "12", "--actor", "ada", "-o", "json"
     )
     redrive = planned.json["id"]
     sample = planned.json["shown"]["sample"]
-    for table in (looked_at, ok("plan", "show", redrive).out):
+    for table in (preview, ok("plan", "show", redrive).out):
         assert [line[:30] for line in table.splitlines() if " safe: " in line] == sample
     assert re.search(r"dead-lettered +2\S+ \S+Z to 2\S+ \S+Z", table)
     assert ok("plan", "items", redrive).out.count(" safe ") == 12
@@ -152,12 +156,12 @@ def test_one_plans_another_approves_and_a_third_sees_why_it_halted_itself(shop: 
         watched = call("release", "watch", redrive, "--wait", "30s", cwd=shop)
     assert mentions(watched.out, "12 selected", "11 delivered", "1 failed", "0 skipped", "0 in progress", "0 remaining")
     assert watched.code == run("release", "report", redrive).code == 5
-    (letter,) = ok("dead", "list", "-o", "json").json["items"]
-    assert letter["generation"] == 1
-    first = ok("plan", "items", redrive, "--limit", "7", "-o", "json").json
-    rest = ok("plan", "items", redrive, "--after", str(first["next"]), "-o", "json").json
-    (failed,) = [item for item in first["items"] + rest["items"] if item["state"] != "delivered"]
-    assert (failed["delivery"], failed["state"], failed["why"]) == (letter["delivery"], "failed", "rejected")
+    (dead_letter,) = ok("dead", "list", "-o", "json").json["items"]
+    assert dead_letter["generation"] == 1
+    first_page = ok("plan", "items", redrive, "--limit", "7", "-o", "json").json
+    second_page = ok("plan", "items", redrive, "--after", str(first_page["next"]), "-o", "json").json
+    (failed,) = [item for item in first_page["items"] + second_page["items"] if item["state"] != "delivered"]
+    assert (failed["delivery"], failed["state"], failed["why"]) == (dead_letter["delivery"], "failed", "rejected")
     assert "failed" in ok("plan", "items", redrive).out
 
 
@@ -167,11 +171,11 @@ def test_a_release_is_halted_slowed_and_ended(shop: Path) -> None:
     ok("release", "start", redrive)
     with Redrive() as app:
         app.releases.step(redrive)
-    (one, *_) = (item["delivery"] for item in ok("plan", "items", redrive, "-o", "json").json["items"])
+    (delivery_id, *_) = (item["delivery"] for item in ok("plan", "items", redrive, "-o", "json").json["items"])
     assert redrive in ok("release", "halt", "--all", "--reason", "wrong one").err
-    told = ok("delivery", "timeline", one, "-o", "json").json["explanation"]
-    assert mentions(told, f"{redrive}", "halted", "wrong one", f"redrive why {one}")
-    assert "resume the replay" in ok("why", one).out
+    explanation = ok("delivery", "timeline", delivery_id, "-o", "json").json["explanation"]
+    assert mentions(explanation, f"{redrive}", "halted", "wrong one", f"redrive why {delivery_id}")
+    assert "resume the replay" in ok("why", delivery_id).out
     assert "halted by" in run("release", "report", redrive).err
     assert "is faster than" in run("release", "resume", redrive, "--reason", "right after all", "--rate", "1000/s").err
     ok("release", "resume", redrive, "--reason", "right after all", "--rate", "1/s")
@@ -184,7 +188,7 @@ def test_a_release_is_halted_slowed_and_ended(shop: Path) -> None:
 
 @pytest.mark.promise("redrive-halt-resume")
 @pytest.mark.full
-def test_nothing_begins_any_more_within_a_second_of_a_halt(shop: Path) -> None:
+def test_no_attempt_starts_more_than_a_second_after_a_halt(shop: Path) -> None:
     """While a worker releases two a second; it takes the time in which three more would have begun."""
     plan = ("plan", "create", *ACCOUNTING, "--reason", "new secret", "--canary", "0", "--rate", "2/s", "-o", "json")
     redrive = ok(*plan).json["id"]
@@ -196,20 +200,20 @@ def test_nothing_begins_any_more_within_a_second_of_a_halt(shop: Path) -> None:
         time.sleep(1.5)
     with Redrive() as app:
         halted_at = app.plans.show(redrive).decided_at
-        (begun,) = app.ledger.read_sync(
+        (stats,) = app.ledger.read_sync(
             lambda tx: tx.rows("SELECT max(started_at), count(*) FROM attempt WHERE generation = 1")
         )
     assert halted_at is not None
-    assert begun[0] <= halted_at + 1_000_000
-    assert begun[1] == len(effects(shop)) < 12
+    assert stats[0] <= halted_at + 1_000_000
+    assert stats[1] == len(effects(shop)) < 12
     report = run("release", "report", redrive, "-o", "json").json
-    assert (report["state"], report["under_way"], report["to_go"]) == ("halted", 0, 12 - begun[1])
+    assert (report["state"], report["under_way"], report["to_go"]) == ("halted", 0, 12 - stats[1])
 
 
 @pytest.mark.promise("dead-discard")
 @pytest.mark.full
-def test_what_is_not_to_come_back_is_closed_with_a_reason(shop: Path) -> None:
-    first, second, *_ = (letter["delivery"] for letter in ok("dead", "list", "-o", "json").json["items"])
+def test_dead_letters_are_discarded_with_a_reason(shop: Path) -> None:
+    first, second, *_ = (dead_letter["delivery"] for dead_letter in ok("dead", "list", "-o", "json").json["items"])
     assert "--reason" in run("dead", "discard", first).err
     assert "redrive dead discard dlv_..." in run("dead", "discard", "--reason", "test data").err
     assert run("dead", "discard", first, "--reason", "test data").code == 3  # nobody is there to be asked
@@ -218,8 +222,8 @@ def test_what_is_not_to_come_back_is_closed_with_a_reason(shop: Path) -> None:
         (seq,) = app.ledger.read_sync(lambda tx: search.seqs(tx, [second]))
         late = (seq, app.ledger.estimate(), "evidence_delivered", 0, 1, "ok", None, None)
         app.ledger.transact_sync(lambda tx, now: tx.run(sql("transition_insert"), late))
-    told = " ".join(ok("replay", *ACCOUNTING).err.split())
-    assert f"close them: redrive dead discard {second} --resolved applied --reason" in told
+    stderr = " ".join(ok("replay", *ACCOUNTING).err.split())
+    assert f"close them: redrive dead discard {second} --resolved applied --reason" in stderr
     confirmed = ("--resolved", "applied", "--reason", "they have all of them", "--yes")
     assert "11 dead letters as already applied" in ok("dead", "discard", *ACCOUNTING, *confirmed).err
     assert ok("dead", "count", "-o", "json").json["total"] == 0
@@ -231,8 +235,8 @@ def test_what_is_not_to_come_back_is_closed_with_a_reason(shop: Path) -> None:
 
 @pytest.mark.promise("redrive-by-people")
 @pytest.mark.full
-def test_a_script_sends_nothing_again_that_nobody_has_mended(shop: Path) -> None:
-    again = (
+def test_unattended_replay_is_refused_until_something_has_changed(shop: Path) -> None:
+    replay_args = (
         "replay",
         *ACCOUNTING,
         "--reason",
@@ -245,7 +249,7 @@ def test_a_script_sends_nothing_again_that_nobody_has_mended(shop: Path) -> None
         "--wait",
         "0s",
     )
-    run(*again)
+    run(*replay_args)
     with Redrive(worker=WorkerSettings(app_version="1")) as app:
 
         @app.handler("bill")
@@ -258,10 +262,10 @@ def test_a_script_sends_nothing_again_that_nobody_has_mended(shop: Path) -> None
             app.run(until_idle=True)
         restarted = ("w2", "host", 1, "0.4.0", '[["bill",1]]', app.ledger.estimate() + 1, 1, None)
         app.ledger.transact_sync(lambda tx, now: tx.rows(sql("worker_insert"), restarted))
-    refused = run(*again)
+    refused = run(*replay_args)
     assert refused.code != 0
-    said = " ".join(refused.err.split())
-    assert re.search("12 of .*failed again.* accounting.* changed", said)
+    stderr = " ".join(refused.err.split())
+    assert re.search("12 of .*failed again.* accounting.* changed", stderr)
     plan = ok("plan", "create", *ACCOUNTING, "--reason", "perhaps now", "-o", "json").json["id"]
     assert "failed again" in " ".join(run("release", "start", plan).err.split())
     with Redrive() as app:
@@ -270,26 +274,26 @@ def test_a_script_sends_nothing_again_that_nobody_has_mended(shop: Path) -> None
 
 
 @pytest.mark.promise("redrive-second-person")
-def test_a_report_says_resume_only_while_the_approval_is_good(shop: Path) -> None:
-    with night(shop / "night.db", approve_over=0) as here:
-        here.destination("portal")
-        here.publish()
-        here.work(INVALID)
-        plan = here.app.plans.create(Selection(), reason="mended", actor="ada").id
-        here.app.plans.approve(plan, reason="fine", actor="boss")
-        here.app.releases.start(plan)
-        here.app.releases.halt(plan, reason="wrong secret")
-        there = {"REDRIVE_LEDGER": here.desk.url, "REDRIVE_ENVIRONMENT": "test"}
+def test_report_suggests_resume_only_while_the_approval_is_valid(shop: Path) -> None:
+    with console_rig(shop / "night.db", approve_over=0) as rig:
+        rig.destination("portal")
+        rig.publish()
+        rig.work(INVALID)
+        plan = rig.app.plans.create(Selection(), reason="mended", actor="ada").id
+        rig.app.plans.approve(plan, reason="fine", actor="boss")
+        rig.app.releases.start(plan)
+        rig.app.releases.halt(plan, reason="wrong secret")
+        env = {"REDRIVE_LEDGER": rig.desk.url, "REDRIVE_ENVIRONMENT": "test"}
         watch = ("release", "watch", plan, "--wait", "0s")
-        assert f"redrive release resume {plan}" in run(*watch, env=there).err
-        here.desk.pass_time(2 * HOUR)
-        here.publish()
-        told = run(*watch, env=there).err
-        assert ("release resume" in told, f"redrive release end {plan}" in told) == (False, True)
+        assert f"redrive release resume {plan}" in run(*watch, env=env).err
+        rig.desk.pass_time(2 * HOUR)
+        rig.publish()
+        stderr = run(*watch, env=env).err
+        assert ("release resume" in stderr, f"redrive release end {plan}" in stderr) == (False, True)
 
 
 @pytest.mark.promise("redrive-by-people")
-def test_what_a_schedule_runs_may_plan_and_releases_nothing(shop: Path) -> None:
+def test_handlers_can_plan_a_replay_but_not_start_one(shop: Path) -> None:
     with Redrive() as app:
 
         def unattended() -> None:

@@ -41,34 +41,36 @@ def ledger(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.M
     return url
 
 
-def data(*arguments: str) -> Any:
+def run_json(*arguments: str) -> Any:
     return json.loads(ok(*arguments, "-o", "json").out)
 
 
-def checked() -> Any:
+def retention_finding() -> Any:
     """What ``check`` says of retention; of the server, whose fsync is off here, it says something else."""
-    (found,) = [each for each in json.loads(run("check", "-o", "json").out)["checks"] if each["check"] == "retention"]
-    return found
+    (finding,) = [
+        check for check in json.loads(run("check", "-o", "json").out)["checks"] if check["check"] == "retention"
+    ]
+    return finding
 
 
 @pytest.mark.promise("retention-in-chunks")
 @pytest.mark.full_except("sqlite")
-def test_purge_counts_takes_and_says_what_is_in_force(ledger: str, tmp_path: Path) -> None:
+def test_purge_previews_deletes_and_reports_its_rules(ledger: str, tmp_path: Path) -> None:
     (tmp_path / "redrive.toml").write_text(TABLE)
-    would = data("purge", "--dry-run")
-    assert (would["delivered"], would["dry_run"], would["more"]) == (3, True, False)
+    preview = run_json("purge", "--dry-run")
+    assert (preview["delivered"], preview["dry_run"], preview["more"]) == (3, True, False)
     assert "would delete 3 deliveries (3 delivered)" in ok("purge", "--dry-run").out
-    first = data("purge", "--limit", "2")
+    first = run_json("purge", "--limit", "2")
     assert (first["delivered"], first["more"], first["rules"]["delivered"]) == (2, True, 90 * DAY)
     assert "deleted 1 delivery (1 delivered)" in ok("purge", "--actor", "ada").out
     assert "deleted 0 deliveries" in ok("purge").out
-    runs = data("sweep", "list", "ledger")["items"]
+    runs = run_json("sweep", "list", "ledger")["items"]
     assert [run["deleted"] for run in runs] == [1, 2]
     assert "ENDED AS   STATE" in ok("sweep", "report", runs[0]["id"]).out
     page = tmp_path / "report.html"
     ok("sweep", "report", runs[0]["id"], "--html", str(page))
     assert "1 delivery was deleted in " in page.read_text()
-    status = data("status")["retention"]
+    status = run_json("status")["retention"]
     assert (status["rules"]["identity"], status["purged"], status["ran_at"]) == (100 * DAY, 3, None)
     assert "delivered=90d, no_op=2d" in ok("status").out
     ok("verify")
@@ -77,14 +79,14 @@ def test_purge_counts_takes_and_says_what_is_in_force(ledger: str, tmp_path: Pat
 @pytest.mark.promise("identity-tombstone-horizon")
 @pytest.mark.full
 def test_the_deduplication_window_is_stated(ledger: str, tmp_path: Path) -> None:
-    found = checked()
-    assert found["state"] == "ok"
-    assert re.match(r"off: .*never expire", found["value"])
+    finding = retention_finding()
+    assert finding["state"] == "ok"
+    assert re.match(r"off: .*never expire", finding["value"])
     (tmp_path / "redrive.toml").write_text(TABLE)
-    found = checked()
+    finding = retention_finding()
     window = "190d after it ended as delivered, 102d after it ended as no_op"
-    assert found["value"].endswith(window)
-    assert data("config")["settings"]["retention"] == {
+    assert finding["value"].endswith(window)
+    assert run_json("config")["settings"]["retention"] == {
         "value": "delivered=90d, no_op=2d, dead=forever, cancelled=forever, identity=100d",
         "origin": "redrive.toml",
     }
@@ -92,28 +94,28 @@ def test_the_deduplication_window_is_stated(ledger: str, tmp_path: Path) -> None
 
 @pytest.mark.promise("retention-by-disposition")
 @pytest.mark.full_except("sqlite")
-def test_without_rules_nothing_is_taken(ledger: str, tmp_path: Path) -> None:
+def test_purge_deletes_nothing_without_retention_rules(ledger: str, tmp_path: Path) -> None:
     refused = run("purge")
     assert refused.code == 2
     assert "retention is not set" in refused.err
     assert "retention is not set" in ok("purge", "--dry-run").out
-    assert data("purge", "--dry-run")["rules"] is None
+    assert run_json("purge", "--dry-run")["rules"] is None
     (tmp_path / "redrive.toml").write_text('[retention]\nidentity = "400d"\n')
     assert run("purge").code == 2
-    status = data("status")["retention"]
+    status = run_json("status")["retention"]
     assert (status["purged"], status["oldest_at"] is None) == (0, False)
 
 
 @pytest.mark.promise("retention-by-disposition")
-def test_an_application_may_say_it_and_a_setting_says_it_over_it(ledger: str, tmp_path: Path) -> None:
+def test_retention_settings_override_the_application_rules(ledger: str, tmp_path: Path) -> None:
     name = f"shop_{ledger.partition(':')[0]}"  # a module is imported once in a process
     (tmp_path / f"{name}.py").write_text(
         f"from redrive import Redrive\napp = Redrive({ledger!r}, retention={{'delivered': '96d'}})\n"
     )
-    assert data("purge", "--app", f"{name}:app")["rules"]["delivered"] == 96 * DAY
-    assert data("purge", "--app", f"{name}:app", "--retention", "delivered=94d", "--dry-run")["delivered"] == 3
+    assert run_json("purge", "--app", f"{name}:app")["rules"]["delivered"] == 96 * DAY
+    assert run_json("purge", "--app", f"{name}:app", "--retention", "delivered=94d", "--dry-run")["delivered"] == 3
     (tmp_path / "redrive.toml").write_text(TABLE)
-    assert data("purge", "--app", f"{name}:app", "--dry-run")["delivered"] == 3
+    assert run_json("purge", "--app", f"{name}:app", "--dry-run")["delivered"] == 3
 
 
 @pytest.mark.full_except("sqlite")

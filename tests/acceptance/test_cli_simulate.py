@@ -18,12 +18,12 @@ def _empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_printed_scenario_gives_the_same_results() -> None:
-    assert {"outage", "sweep"} <= {one["scenario"] for one in ok("simulate", "--list", "-o", "json").json["items"]}
+    assert {"outage", "sweep"} <= {row["scenario"] for row in ok("simulate", "--list", "-o", "json").json["items"]}
     Path("mine.toml").write_text(ok("simulate", "sweep", "--print").out)
     results = ok("simulate", "mine.toml", "-o", "json").json["results"]
     assert results == ok("simulate", "sweep", "-o", "json").json["results"]
     assert results != ok("simulate", "sweep", "--seed", "0", "-o", "json").json["results"]
-    assert [one["fleet"] for one in results] == ["warm"] * 3 + ["from-zero"] * 3
+    assert [result["fleet"] for result in results] == ["warm"] * 3 + ["from-zero"] * 3
     assert [path.name for path in Path().iterdir()] == ["mine.toml"]
 
 
@@ -60,9 +60,9 @@ def test_only_the_report_needs_the_extra(monkeypatch: pytest.MonkeyPatch) -> Non
     monkeypatch.setitem(sys.modules, "matplotlib", None)
     ok("simulate", "sweep")
     monkeypatch.delattr("redrive.simulation.engine.simulate")  # the error must precede the run
-    ran = run("simulate", "sweep", "--html", "report.html", "-o", "json")
-    assert ran.code == 2
-    assert "redrive[reports]" in ran.error["hint"]
+    result = run("simulate", "sweep", "--html", "report.html", "-o", "json")
+    assert result.code == 2
+    assert "redrive[reports]" in result.error["hint"]
 
 
 @pytest.mark.parametrize(
@@ -80,5 +80,5 @@ def test_only_the_report_needs_the_extra(monkeypatch: pytest.MonkeyPatch) -> Non
 )
 def test_invalid_arguments_are_named(arguments: str, param: str) -> None:
     Path("mine.toml").write_text("arrivals.count = 1")
-    ran = run("simulate", *arguments.split(), "-o", "json")
-    assert (ran.code, ran.error["param"], ran.out) == (2, param, "")
+    result = run("simulate", *arguments.split(), "-o", "json")
+    assert (result.code, result.error["param"], result.out) == (2, param, "")

@@ -33,14 +33,14 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.mark.promise("cli-commands")
-def test_init_makes_a_ledger_and_says_what_to_do_next(folder: Path) -> None:
-    ran = ok("init")
-    (created,) = ran.out.splitlines()
+def test_init_creates_a_ledger_and_prints_the_next_steps(folder: Path) -> None:
+    result = ok("init")
+    (created,) = result.out.splitlines()
     assert mentions(created, "created", "redrive.db", "'development'")
     for step in ("redrive destination add", "redrive publish", "redrive up"):
-        assert step in ran.err
-    again = ok("init", "-o", "json")
-    assert again.json == {
+        assert step in result.err
+    second = ok("init", "-o", "json")
+    assert second.json == {
         "ledger": "sqlite:///redrive.db",
         "path": "redrive.db",
         "environment": "development",
@@ -48,14 +48,14 @@ def test_init_makes_a_ledger_and_says_what_to_do_next(folder: Path) -> None:
         "pending": [],
         "created": False,
     }
-    assert again.err == ""
+    assert second.err == ""
 
 
 @pytest.mark.promise("migrations", "cli-commands")
 def test_migrate_prints_the_pending_sql_and_changes_nothing(folder: Path) -> None:
     (folder / "redrive.db").touch()
-    ran = ok("migrate", "--sql")
-    assert "CREATE TABLE" in ran.out
+    result = ok("migrate", "--sql")
+    assert "CREATE TABLE" in result.out
     assert (folder / "redrive.db").stat().st_size == 0
     assert ok("migrate", "--sql", "-o", "json").json["pending"] is True
     assert f"applied {len(migrations())} " in ok("migrate").out
@@ -65,10 +65,10 @@ def test_migrate_prints_the_pending_sql_and_changes_nothing(folder: Path) -> Non
 
 
 def test_migrate_makes_no_file(folder: Path) -> None:
-    ran = run("migrate")
-    assert (ran.code, ran.out) == (1, "")
-    assert "does not exist" in ran.err
-    assert "redrive init" in ran.err
+    result = run("migrate")
+    assert (result.code, result.out) == (1, "")
+    assert "does not exist" in result.err
+    assert "redrive init" in result.err
     assert not list(folder.iterdir())
 
 
@@ -87,8 +87,8 @@ def test_version() -> None:
 @pytest.mark.promise("cli-commands", "cli-precedence")
 def test_config_prints_every_value_and_its_origin(folder: Path) -> None:
     write(folder, [("redrive.toml", 'slots = 5\n[profile.p]\nlease = "4s"\n')])
-    ran = ok("config", "--poll", "2s", "--profile", "p", "-o", "json", env={"REDRIVE_TENANT": "acme"})
-    settings = ran.json["settings"]
+    result = ok("config", "--poll", "2s", "--profile", "p", "-o", "json", env={"REDRIVE_TENANT": "acme"})
+    settings = result.json["settings"]
     assert set(settings) == set(NAMES)
     assert settings["poll"] == {"value": 2.0, "origin": "flag --poll"}
     assert settings["tenant"] == {"value": "acme", "origin": "env REDRIVE_TENANT"}
@@ -102,7 +102,7 @@ def test_config_prints_every_value_and_its_origin(folder: Path) -> None:
 
 
 @pytest.mark.promise("job-few-threads")
-def test_config_says_how_many_slots_there_are_where_nobody_does(folder: Path) -> None:
+def test_config_shows_the_default_slot_count(folder: Path) -> None:
     def slots(*options: str) -> list[str]:
         return ok("config", *options).out.splitlines()[5].split(maxsplit=2)
 
@@ -137,19 +137,19 @@ def test_options_may_stand_before_or_after_the_command(folder: Path) -> None:
 
 @pytest.mark.promise("cli-precedence")
 @pytest.mark.parametrize(
-    ("file", "text", "says"),
+    ("file", "text", "expected"),
     [
         ("redrive.toml", "slot = 5\n", "redrive.toml: 'slot' is not a setting"),
         ("pyproject.toml", "[tool.redrive]\nconcurrency = 5\n", "'concurrency' is not a setting"),
     ],
 )
-def test_an_unknown_setting_stops_every_command(folder: Path, file: str, text: str, says: str) -> None:
+def test_an_unknown_setting_stops_every_command(folder: Path, file: str, text: str, expected: str) -> None:
     write(folder, [(file, text)])
     for arguments in (["init"], ["config"], ["status"], ["up"], ["publish", "a.b", "--unique"]):
-        ran = run(*arguments)
-        assert (ran.code, ran.out) == (2, "")
-        assert says in ran.err
-        assert "did you mean slots?" in ran.err
+        result = run(*arguments)
+        assert (result.code, result.out) == (2, "")
+        assert expected in result.err
+        assert "did you mean slots?" in result.err
     assert not (folder / "redrive.db").exists()
 
 
@@ -158,24 +158,24 @@ def test_an_unknown_setting_stops_every_command(folder: Path, file: str, text: s
 
 @pytest.mark.promise("no-authorities")
 @pytest.mark.full
-def test_check_tells_of_a_host_without_authorities(monkeypatch: pytest.MonkeyPatch) -> None:
-    def found() -> tuple[str, str]:
-        checks = {one["check"]: one for one in ok("check", "-o", "json").json["checks"]}
-        one = checks["certificate authorities"]
-        return one["state"], one["advice"] or ""
+def test_check_warns_about_missing_ca_certificates(monkeypatch: pytest.MonkeyPatch) -> None:
+    def ca_finding() -> tuple[str, str]:
+        checks = {check["check"]: check for check in ok("check", "-o", "json").json["checks"]}
+        finding = checks["certificate authorities"]
+        return finding["state"], finding["advice"] or ""
 
     ok("init")
-    assert found() == ("ok", "")
+    assert ca_finding() == ("ok", "")
     for name in ("SSL_CERT_FILE", "SSL_CERT_DIR"):
         monkeypatch.setenv(name, "/nothing")
-    state, advice = found()
+    state, advice = ca_finding()
     assert state == "warning"
     assert "ca-certificates" in advice
 
 
 @pytest.mark.promise("ledger-environment", "cli-exit-codes")
 @pytest.mark.full
-def test_another_environment_is_exit_4_and_changes_nothing(folder: Path) -> None:
+def test_environment_mismatch_exits_4_and_changes_nothing(folder: Path) -> None:
     ok("init", "--environment", "prod")
     before = (folder / "redrive.db").read_bytes()
     for arguments in (
@@ -188,27 +188,27 @@ def test_another_environment_is_exit_4_and_changes_nothing(folder: Path) -> None
         ["verify"],
         ["publish", "a.b", "{}", "--unique"],
     ):
-        ran = run(*arguments, "--environment", "staging", "-o", "json")
-        assert (ran.code, ran.out) == (4, ""), arguments
-        assert ran.error["code"] == "environment_mismatch"
-        assert "'prod'" in ran.error["message"]
-        assert "'staging'" in ran.error["message"]
+        result = run(*arguments, "--environment", "staging", "-o", "json")
+        assert (result.code, result.out) == (4, ""), arguments
+        assert result.error["code"] == "environment_mismatch"
+        assert "'prod'" in result.error["message"]
+        assert "'staging'" in result.error["message"]
     assert (folder / "redrive.db").read_bytes() == before
 
 
 @pytest.mark.promise("cli-exit-codes")
-def test_a_missing_ledger_is_exit_1_and_says_init(folder: Path) -> None:
+def test_missing_ledger_exits_1_and_suggests_init(folder: Path) -> None:
     for arguments in (["status"], ["delivery", "list"], ["up"], ["publish", "a.b", "{}", "--unique"]):
-        ran = run(*arguments)
-        assert (ran.code, ran.out) == (1, "")
-        assert "redrive.db does not exist" in ran.err
-        assert "create it with: redrive init" in ran.err
+        result = run(*arguments)
+        assert (result.code, result.out) == (1, "")
+        assert "redrive.db does not exist" in result.err
+        assert "create it with: redrive init" in result.err
     assert not list(folder.iterdir())
 
 
 @pytest.mark.promise("ledger-refuses-newer", "ledger-refuses-foreign")
 @pytest.mark.parametrize("kind", ["text", "other database", "newer"])
-def test_files_that_are_not_our_ledger(folder: Path, kind: str) -> None:
+def test_foreign_or_newer_files_are_rejected_unchanged(folder: Path, kind: str) -> None:
     path = folder / "redrive.db"
     if kind == "text":
         path.write_text("not a database at all, and long enough to be read as a header of one\n" * 20)
@@ -227,10 +227,10 @@ def test_files_that_are_not_our_ledger(folder: Path, kind: str) -> None:
     for arguments in (["status"], ["init"], ["migrate"], ["up", "--until-idle"]):
         if (kind, arguments) == ("other database", ["init"]):
             continue  # that adds a ledger to it
-        ran = run(*arguments, "-o", "json")
-        assert (ran.code, ran.out) == (1, ""), arguments
-        assert ran.error["code"] == ("ledger_version" if kind == "newer" else "not_a_ledger")
-        assert ran.error["hint"]
+        result = run(*arguments, "-o", "json")
+        assert (result.code, result.out) == (1, ""), arguments
+        assert result.error["code"] == ("ledger_version" if kind == "newer" else "not_a_ledger")
+        assert result.error["hint"]
     assert path.read_bytes() == before
 
 
@@ -255,9 +255,9 @@ def test_files_that_are_not_our_ledger(folder: Path, kind: str) -> None:
 @pytest.mark.full_except("arguments4")
 def test_wrong_usage_is_exit_2_on_stderr(arguments: list[str]) -> None:
     ok("init")
-    ran = run(*arguments)
-    assert (ran.code, ran.out) == (2, "")
-    assert ran.err.strip()
+    result = run(*arguments)
+    assert (result.code, result.out) == (2, "")
+    assert result.err.strip()
     if "-o" in arguments:
         return
     as_json = run(*arguments, "-o", "json")
@@ -290,11 +290,11 @@ READS = [
 @pytest.mark.promise("cli-output", "cli-exit-codes")
 @pytest.mark.parametrize("arguments", READS, ids=" ".join)
 @pytest.mark.full_except("status")
-def test_an_empty_answer_is_exit_0_and_stdout_is_pure(arguments: list[str]) -> None:
+def test_empty_result_exits_0_with_only_json_on_stdout(arguments: list[str]) -> None:
     ok("init")
-    ran = ok(*arguments, "-o", "json")
-    assert isinstance(ran.json, dict)
-    assert ran.err == ""
+    result = ok(*arguments, "-o", "json")
+    assert isinstance(result.json, dict)
+    assert result.err == ""
     assert all(isinstance(item, dict) for item in ok(*arguments, "-o", "jsonl").lines)
     assert ok(*arguments, "-q").err == ""
 
@@ -307,21 +307,21 @@ def test_interrupt_is_130(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None
         raise KeyboardInterrupt
 
     monkeypatch.setattr(session.CliSession, "app", interrupted)
-    ran = run("status")
-    assert (ran.code, ran.out, ran.err) == (130, "", "error: interrupted\n")
+    result = run("status")
+    assert (result.code, result.out, result.err) == (130, "", "error: interrupted\n")
 
 
-def test_a_defect_is_one_sentence(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_internal_error_is_one_line_without_its_message(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     from redrive.cli import session
 
     def broken(self: object, *, handlers: bool = False) -> None:
         raise ZeroDivisionError("whsec_whatever was in it")
 
     monkeypatch.setattr(session.CliSession, "app", broken)
-    ran = run("status")
-    assert (ran.code, ran.out) == (1, "")
-    assert "unexpected ZeroDivisionError at test_cli_start.py:" in ran.err
-    assert "whsec_" not in ran.err
+    result = run("status")
+    assert (result.code, result.out) == (1, "")
+    assert "unexpected ZeroDivisionError at test_cli_start.py:" in result.err
+    assert "whsec_" not in result.err
     assert run("status", "-o", "json").error["code"] == "internal"
 
 
@@ -330,8 +330,8 @@ def test_a_defect_is_one_sentence(folder: Path, monkeypatch: pytest.MonkeyPatch)
 def test_no_colour_unless_it_is_a_terminal(folder: Path) -> None:
     ok("init")
     for arguments in (["status"], ["config"], ["nonsense"]):
-        ran = call(*arguments, cwd=folder, FORCE_COLOR="")
-        assert "\x1b" not in ran.out + ran.err
+        result = call(*arguments, cwd=folder, FORCE_COLOR="")
+        assert "\x1b" not in result.out + result.err
 
 
 @pytest.mark.promise("cli-output")
@@ -342,11 +342,11 @@ def test_a_broken_pipe_ends_quietly(folder: Path) -> None:
     reader, writer = os.pipe()
     os.close(reader)
     for arguments in (["config"], ["delivery", "list", "--all", "-o", "jsonl"], ["status", "-o", "json"], ["--help"]):
-        done = subprocess.run(
+        result = subprocess.run(
             command(*arguments), cwd=folder, env=environment(), stdout=writer, stderr=subprocess.PIPE, timeout=20
         )
-        assert done.stderr == b""
-        assert done.returncode in (0, 1)
+        assert result.stderr == b""
+        assert result.returncode in (0, 1)
     os.close(writer)
 
 
@@ -359,7 +359,7 @@ def test_completion_knows_commands_destinations_and_handlers(folder: Path) -> No
 
     def complete(line: str) -> list[str]:
         extra = {"_REDRIVE_COMPLETE": "complete_bash", "COMP_WORDS": line, "COMP_CWORD": str(line.count(" "))}
-        done = subprocess.run(
+        result = subprocess.run(
             [sys.executable, "-P", "-c", "from redrive.cli.main import main; main()"],
             cwd=folder,
             env=environment(**extra),
@@ -367,7 +367,7 @@ def test_completion_knows_commands_destinations_and_handlers(folder: Path) -> No
             text=True,
             timeout=20,
         )
-        return sorted(done.stdout.split())
+        return sorted(result.stdout.split())
 
     assert complete("redrive dest") == ["destination"]
     assert complete("redrive destination show or") == ["orders"]
@@ -387,7 +387,7 @@ def test_completion_knows_commands_destinations_and_handlers(folder: Path) -> No
 
 
 @pytest.mark.promise("cli-progress")
-def test_long_work_shows_a_line_now_and_then(
+def test_progress_is_printed_to_stderr_except_in_json_and_quiet_modes(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     from redrive.cli.output import Output, OutputMode, ProgressReporter
@@ -410,21 +410,21 @@ def test_the_applications_own_ledger_is_used(folder: Path) -> None:
     text = 'from redrive import Redrive\napp = Redrive("sqlite:///own.db", environment="prod")\n'
     write(folder, [("own_ledger.py", text), ("redrive.toml", 'app = "own_ledger:app"\n')])
     assert ok("init", "-o", "json").json["path"] == "own.db"
-    shown = ok("config", "-o", "json").json["settings"]
-    assert shown["ledger"] == {"value": "sqlite:///own.db", "origin": "app own_ledger:app"}
-    assert shown["environment"] == {"value": "prod", "origin": "app own_ledger:app"}
+    settings = ok("config", "-o", "json").json["settings"]
+    assert settings["ledger"] == {"value": "sqlite:///own.db", "origin": "app own_ledger:app"}
+    assert settings["environment"] == {"value": "prod", "origin": "app own_ledger:app"}
     assert ok("status", "--ledger", f"sqlite:///{folder}/own.db", "-o", "json").json["environment"] == "prod"
 
 
-def test_config_shows_what_the_application_says_about_its_workers(folder: Path) -> None:
+def test_config_shows_the_application_worker_settings(folder: Path) -> None:
     text = """from redrive import Redrive, WorkerSettings
 app, threaded = Redrive(worker=WorkerSettings(slots=40, lease_s=60)), Redrive()
 threaded.handler("a")(lambda context, payload: None)
 """
     write(folder, [("own_workers.py", text)])
-    shown = ok("config", "--app", "own_workers:app", "-o", "json").json["settings"]
-    assert shown["lease"] == {"value": 60.0, "origin": "app own_workers:app"}
-    assert shown["reap"] == {"value": 1.0, "origin": "default"}
+    settings = ok("config", "--app", "own_workers:app", "-o", "json").json["settings"]
+    assert settings["lease"] == {"value": 60.0, "origin": "app own_workers:app"}
+    assert settings["reap"] == {"value": 1.0, "origin": "default"}
     table = ok("config", "--app", "own_workers:app", "--lease", "9s").out.splitlines()
     assert [" ".join(line.split()) for line in table[5:7]] == [
         "slots 40 app own_workers:app",
@@ -435,25 +435,25 @@ threaded.handler("a")(lambda context, payload: None)
 
 
 @pytest.mark.parametrize(
-    ("arguments", "env", "place"),
+    ("arguments", "env", "origin"),
     [
         (["--ledger", "sqlite:///b.db"], {}, "flag --ledger sets ledger sqlite:///b.db"),
         ([], {"REDRIVE_LEDGER": "sqlite:///b.db"}, "env REDRIVE_LEDGER sets ledger sqlite:///b.db"),
         (["--environment", "qa"], {}, "flag --environment sets environment qa"),
     ],
 )
-def test_a_ledger_that_two_places_name_differently_is_an_error(
-    folder: Path, arguments: list[str], env: dict[str, str], place: str
+def test_conflicting_ledger_settings_are_an_error(
+    folder: Path, arguments: list[str], env: dict[str, str], origin: str
 ) -> None:
     write(folder, [("two_ledgers.py", 'from redrive import Redrive\napp = Redrive("sqlite:///a.db")\n')])
-    ran = run("status", "--app", "two_ledgers:app", *arguments, "-o", "json", env=env)
-    assert (ran.code, ran.error["code"]) == (2, "config")
-    own = "environment development" if "--environment" in arguments else "ledger sqlite:///a.db"
-    assert ran.error["message"] == f"{place}, but app two_ledgers:app uses {own.partition(' ')[2]}"
+    result = run("status", "--app", "two_ledgers:app", *arguments, "-o", "json", env=env)
+    assert (result.code, result.error["code"]) == (2, "config")
+    app_setting = "environment development" if "--environment" in arguments else "ledger sqlite:///a.db"
+    assert result.error["message"] == f"{origin}, but app two_ledgers:app uses {app_setting.partition(' ')[2]}"
 
 
 @pytest.mark.parametrize(
-    ("text", "name", "says"),
+    ("text", "name", "expected"),
     [
         ("", "gone_module:app", "there is no module 'gone_module'"),
         ("import gone_package\n", "bad_app:app", "importing it needs the module 'gone_package'"),
@@ -463,17 +463,17 @@ def test_a_ledger_that_two_places_name_differently_is_an_error(
         ("app = 5\n", "bad_app:app", "it is a int, not a Redrive"),
     ],
 )
-def test_an_application_that_cannot_be_used(
-    folder: Path, monkeypatch: pytest.MonkeyPatch, text: str, name: str, says: str
+def test_unusable_application_is_reported_without_leaking_secrets(
+    folder: Path, monkeypatch: pytest.MonkeyPatch, text: str, name: str, expected: str
 ) -> None:
     monkeypatch.delitem(sys.modules, "bad_app", raising=False)
     monkeypatch.syspath_prepend(str(folder))
     write(folder, [("bad_app.py", text)])
-    ran = run("up", "--app", name)
+    result = run("up", "--app", name)
     monkeypatch.delitem(sys.modules, "bad_app", raising=False)
-    assert (ran.code, ran.out) == (2, "")
-    assert says in ran.err
-    assert "whsec_inside" not in ran.err
+    assert (result.code, result.out) == (2, "")
+    assert expected in result.err
+    assert "whsec_inside" not in result.err
 
 
 def test_operators_can_work_while_the_application_is_broken(folder: Path) -> None:

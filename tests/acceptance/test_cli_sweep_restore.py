@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.acceptance.cleanup_rig import AT, POLICY, SWEEP, Shop, work
+from tests.acceptance.cleanup_rig import AT, POLICY, SWEEP, Shop, run_worker
 from tests.acceptance.cli_rig import ok, run
 
 from redrive import Redrive
@@ -28,7 +28,7 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
     ok("init")
     ok("retention", "install")
     ok("sweep", "run", "notes", "--at", AT)
-    work()
+    run_worker()
     yield shop
     shop.engine.dispose()
 

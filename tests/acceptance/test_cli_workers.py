@@ -24,9 +24,9 @@ from tests.acceptance.cli_rig import (
     children,
     command,
     environment,
-    finished,
     spawn,
     until,
+    wait_for_exit,
 )
 from tests.wording import mentions
 
@@ -42,9 +42,9 @@ def folder(tmp_path: Path) -> Path:
 @pytest.fixture
 def running(folder: Path) -> Iterator[list[subprocess.Popen[str]]]:
     """Processes that are killed at the end, whatever happened."""
-    found: list[subprocess.Popen[str]] = []
-    yield found
-    for process in found:
+    processes: list[subprocess.Popen[str]] = []
+    yield processes
+    for process in processes:
         if process.poll() is None:
             pids = children(process.pid)
             process.kill()
@@ -61,20 +61,20 @@ def enqueue(folder: Path, handler: str, payload: str, key: str) -> None:
 def counts(folder: Path) -> dict[str, int]:
     import json
 
-    shown = json.loads(call("status", "-o", "json", cwd=folder).out)
-    return {word: count["count"] for word, count in shown["dispositions"].items()}
+    status = json.loads(call("status", "-o", "json", cwd=folder).out)
+    return {state: count["count"] for state, count in status["dispositions"].items()}
 
 
-def clean(folder: Path) -> bool:
+def ledger_verifies(folder: Path) -> bool:
     return call("verify", cwd=folder).code == 0
 
 
 @pytest.mark.promise("cli-commands", "cli-up-tells")
-def test_up_says_in_one_line_what_it_does(folder: Path) -> None:
+def test_up_prints_a_one_line_startup_summary(folder: Path) -> None:
     enqueue(folder, "work", "1", "a")
-    ran = call("up", "--until-idle", "--slots", "7", cwd=folder)
-    assert (ran.code, ran.out) == (0, "")
-    first, counted, last = ran.err.splitlines()
+    result = call("up", "--until-idle", "--slots", "7", cwd=folder)
+    assert (result.code, result.out) == (0, "")
+    first, counted, last = result.err.splitlines()
     assert first == (
         "redrive up: sqlite:///redrive.db (development), handlers die, hang, work, webhook, 0 destinations, 7 slots, "
         "lease 1 s; Ctrl-C drains"
@@ -93,10 +93,10 @@ def test_the_first_signal_drains(folder: Path, running: list[subprocess.Popen[st
     running.append(process)
     until(lambda: (folder / "hanging").exists())
     process.send_signal(number)
-    ran = finished(process)
-    assert (ran.code, ran.err.splitlines()[-1]) == (0, "drained and stopped")
+    result = wait_for_exit(process)
+    assert (result.code, result.err.splitlines()[-1]) == (0, "drained and stopped")
     assert counts(folder)["delivered"] == 1
-    assert clean(folder)
+    assert ledger_verifies(folder)
 
 
 @pytest.mark.promise("worker-second-signal", "cli-exit-codes")
@@ -112,7 +112,7 @@ def test_the_second_signal_stops_at_once(folder: Path, running: list[subprocess.
     process.terminate()
     assert process.wait(5) == 130
     assert counts(folder)["leased"] == 1
-    assert clean(folder)
+    assert ledger_verifies(folder)
 
 
 # --processes
@@ -128,9 +128,9 @@ def test_processes_share_the_work_and_end_when_idle(folder: Path) -> None:
     for number in range(4):
         enqueue(folder, "hang", "1.5", str(number))
     # Long enough for the second process to have begun before the first could do it all.
-    ran = call("worker", "--processes", "2", "--slots", "1", "--until-idle", cwd=folder)
-    assert ran.code == 0
-    assert ran.err.startswith("redrive worker: 2 processes, each: sqlite:///redrive.db")
+    result = call("worker", "--processes", "2", "--slots", "1", "--until-idle", cwd=folder)
+    assert result.code == 0
+    assert result.err.startswith("redrive worker: 2 processes, each: sqlite:///redrive.db")
     assert len(pids_of(folder)) == 2
     assert counts(folder)["delivered"] == 4
 
@@ -146,12 +146,12 @@ def test_a_signal_drains_every_child(folder: Path, running: list[subprocess.Pope
     pids = children(process.pid)
     assert set(pids) == pids_of(folder)
     process.send_signal(signal.SIGINT)
-    ran = finished(process)
-    assert ran.code == 0
-    assert "SIGINT: draining 2 " in ran.err
+    result = wait_for_exit(process)
+    assert result.code == 0
+    assert "SIGINT: draining 2 " in result.err
     assert not any(map(alive, pids))
     assert counts(folder)["delivered"] == 2
-    assert clean(folder)
+    assert ledger_verifies(folder)
 
 
 @pytest.mark.promise("worker-drain")
@@ -168,9 +168,9 @@ def test_a_signal_to_every_process_drains(folder: Path, running: list[subprocess
     for pid in pids if first == "supervisor" else reversed(pids):
         os.kill(pid, signal.SIGTERM)
         time.sleep(0.1)
-    assert finished(process).code == 0
+    assert wait_for_exit(process).code == 0
     assert counts(folder)["delivered"] == 2
-    assert clean(folder)
+    assert ledger_verifies(folder)
 
 
 @pytest.mark.promise("worker-second-signal")
@@ -186,13 +186,13 @@ def test_a_second_signal_kills_every_child(folder: Path, running: list[subproces
     assert process.stderr is not None
     while "a second signal" not in process.stderr.readline():
         pass
-    begun = time.monotonic()
+    started_at = time.monotonic()
     process.terminate()
     assert process.wait(5) == 130
-    assert time.monotonic() - begun < 5
+    assert time.monotonic() - started_at < 5
     assert not any(map(alive, pids))
     assert counts(folder)["leased"] == 2
-    assert clean(folder)
+    assert ledger_verifies(folder)
 
 
 @pytest.mark.promise("worker-processes")
@@ -200,13 +200,13 @@ def test_a_second_signal_kills_every_child(folder: Path, running: list[subproces
 def test_a_child_that_dies_is_replaced(folder: Path, running: list[subprocess.Popen[str]]) -> None:
     process = spawn("worker", "--processes", "2", cwd=folder)
     running.append(process)
-    first = until(lambda: len(found := children(process.pid)) == 2 and found)
+    first = until(lambda: len(pids := children(process.pid)) == 2 and pids)
     os.kill(first[0], signal.SIGKILL)
-    until(lambda: len(found := children(process.pid)) == 2 and first[0] not in found)
+    until(lambda: len(pids := children(process.pid)) == 2 and first[0] not in pids)
     process.terminate()
-    ran = finished(process)
-    assert ran.code == 0
-    assert mentions(ran.err, f"pid {first[0]}", "SIGKILL", "again", "0.5 s")
+    result = wait_for_exit(process)
+    assert result.code == 0
+    assert mentions(result.err, f"pid {first[0]}", "SIGKILL", "again", "0.5 s")
 
 
 @pytest.mark.promise("budget-poison-handler")
@@ -216,28 +216,28 @@ def test_a_poison_job_kills_its_worker_exactly_as_often_as_its_budget(folder: Pa
     enqueue(folder, "die", "null", "a")
     enqueue(folder, "work", "1", "b")
     timing = ("--slots", "1", "--lease", "500ms", "--reap", "50ms")
-    ran = call("worker", "--processes", "2", "--until-idle", *timing, cwd=folder)
-    assert ran.code == 0
-    assert ran.err.count("was ended by SIGKILL") == 1, "the first time it takes its worker down"
-    assert ran.err.count("1 leases had expired") == 3, "and then, twice, only a child that attempts it alone"
-    pauses = sorted(float(line.split()[-2]) for line in ran.err.splitlines() if "starting it again" in line)
+    result = call("worker", "--processes", "2", "--until-idle", *timing, cwd=folder)
+    assert result.code == 0
+    assert result.err.count("was ended by SIGKILL") == 1, "the first time it takes its worker down"
+    assert result.err.count("1 leases had expired") == 3, "and then, twice, only a child that attempts it alone"
+    pauses = sorted(float(line.split()[-2]) for line in result.err.splitlines() if "starting it again" in line)
     assert pauses == [0.5]
     assert (counts(folder)["dead"], counts(folder)["delivered"]) == (1, 1)
     assert "worker_lost" in call("dead", "count", cwd=folder).out
-    assert clean(folder)
+    assert ledger_verifies(folder)
 
 
 @pytest.mark.promise("worker-no-orphans")
-@pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGSTOP])
+@pytest.mark.parametrize("signum", [signal.SIGKILL, signal.SIGSTOP])
 @pytest.mark.full_except("9")
 def test_no_orphans_when_the_supervisor_is_killed(
-    folder: Path, running: list[subprocess.Popen[str]], how: signal.Signals
+    folder: Path, running: list[subprocess.Popen[str]], signum: signal.Signals
 ) -> None:
     process = spawn("worker", "--processes", "2", cwd=folder)
     running.append(process)
-    pids = until(lambda: len(found := children(process.pid)) == 2 and found)
-    if how is signal.SIGSTOP:
-        process.send_signal(how)
+    pids = until(lambda: len(child_pids := children(process.pid)) == 2 and child_pids)
+    if signum is signal.SIGSTOP:
+        process.send_signal(signum)
         time.sleep(0.2)
         assert all(map(alive, pids))
     process.kill()
@@ -252,20 +252,20 @@ def test_a_child_that_can_never_start_stops_all(folder: Path) -> None:
         "import sys\nif '--parent-pipe' in sys.argv:\n    raise RuntimeError\n"
         "from redrive import Redrive\napp = Redrive()\n"
     )
-    ran = call("worker", "--processes", "2", cwd=folder)
-    assert ran.code == 2
-    assert "could not start; stopping all" in ran.err
-    assert "starting it again" not in ran.err
+    result = call("worker", "--processes", "2", cwd=folder)
+    assert result.code == 2
+    assert "could not start; stopping all" in result.err
+    assert "starting it again" not in result.err
 
 
 @pytest.mark.full
-def test_wrong_settings_are_said_once_before_any_child(folder: Path) -> None:
-    ran = call("worker", "--processes", "2", "--environment", "prod", cwd=folder)
-    assert (ran.code, ran.out) == (2, "")  # the application says development
-    assert ran.err.count("error: ") == 1
+def test_invalid_settings_are_reported_once_before_starting_children(folder: Path) -> None:
+    result = call("worker", "--processes", "2", "--environment", "prod", cwd=folder)
+    assert (result.code, result.out) == (2, "")  # the application says development
+    assert result.err.count("error: ") == 1
     (folder / "redrive.db").unlink()
-    gone = call("worker", "--processes", "2", cwd=folder)
-    assert (gone.code, gone.err.count("error: ")) == (1, 1)
+    missing_ledger = call("worker", "--processes", "2", cwd=folder)
+    assert (missing_ledger.code, missing_ledger.err.count("error: ")) == (1, 1)
 
 
 @pytest.mark.promise("worker-processes")
@@ -310,17 +310,17 @@ def test_a_child_that_does_not_drain_is_killed_in_the_end(folder: Path, running:
     running.append(process)
     until(lambda: (folder / "up").exists() and (folder / "up").read_text() == "xx")
     process.terminate()
-    ran = finished(process)
-    assert ran.code == 128 + signal.SIGKILL
-    assert "drain timeout" in ran.out
+    result = wait_for_exit(process)
+    assert result.code == 128 + signal.SIGKILL
+    assert "drain timeout" in result.out
 
 
 @pytest.mark.promise("worker-processes")
-def test_a_child_that_cannot_be_started_again_for_a_while_ends_no_other(
+def test_temporary_restart_failure_does_not_stop_other_children(
     folder: Path, running: list[subprocess.Popen[str]]
 ) -> None:
     """A deploy replaces the program at that moment; or the host has no process to spare."""
-    program, away, started = folder / "program", folder / "away", folder / "started"
+    program, moved, started = folder / "program", folder / "away", folder / "started"
     program.write_text(f"#!/bin/sh\necho $$ >> {started}\nexec sleep 60\n")
     program.chmod(0o755)
     process = supervised(folder, str(program))
@@ -329,23 +329,21 @@ def test_a_child_that_cannot_be_started_again_for_a_while_ends_no_other(
     def pids() -> list[int]:
         return [int(line) for line in started.read_text().split()] if started.exists() else []
 
-    dies, lives = until(lambda: len(pids()) == 2 and pids())
-    program.rename(away)
-    os.kill(dies, signal.SIGKILL)
+    killed_pid, surviving_pid = until(lambda: len(pids()) == 2 and pids())
+    program.rename(moved)
+    os.kill(killed_pid, signal.SIGKILL)
     assert process.stdout is not None
     assert any("could not be started" in line for line in process.stdout)
-    away.rename(program)
+    moved.rename(program)
     until(lambda: len(pids()) == 3)
-    assert alive(lives)
+    assert alive(surviving_pid)
     process.terminate()
-    assert finished(process).code == 0
+    assert wait_for_exit(process).code == 0
 
 
 @pytest.mark.promise("worker-processes")
 @pytest.mark.full
-def test_where_no_child_runs_and_none_can_be_started_the_supervisor_ends(
-    folder: Path, running: list[subprocess.Popen[str]]
-) -> None:
+def test_supervisor_exits_when_no_child_can_be_started(folder: Path, running: list[subprocess.Popen[str]]) -> None:
     """A deploy has removed the program for good: the service manager has the new one, and cron waits for an end."""
     program, started = folder / "program", folder / "started"
     program.write_text(f"#!/bin/sh\necho $$ >> {started}\nwhile [ -e {program} ]; do sleep 0.05; done\n")
@@ -354,12 +352,12 @@ def test_where_no_child_runs_and_none_can_be_started_the_supervisor_ends(
     running.append(process)
     until(lambda: started.exists() and len(started.read_text().split()) == 2)
     program.unlink()
-    ran = finished(process)
-    assert ran.code == 1
-    assert "in a row" in ran.out
+    result = wait_for_exit(process)
+    assert result.code == 1
+    assert "in a row" in result.out
 
 
-def test_the_worst_status_counts(folder: Path, running: list[subprocess.Popen[str]]) -> None:
+def test_supervisor_exits_with_the_worst_child_status(folder: Path, running: list[subprocess.Popen[str]]) -> None:
     """Both drain, and one of them ends badly."""
     child = (
         "import os, signal, sys, time; fd = os.open('first', os.O_CREAT | os.O_WRONLY | os.O_APPEND); "
@@ -370,7 +368,7 @@ def test_the_worst_status_counts(folder: Path, running: list[subprocess.Popen[st
     running.append(process)
     until(lambda: (folder / "ready").exists() and (folder / "ready").read_text() == "xx")
     process.terminate()
-    assert finished(process).code == 7
+    assert wait_for_exit(process).code == 7
 
 
 # A person at a terminal.
@@ -380,73 +378,73 @@ def at_terminal(
     folder: Path, *arguments: str, typed: str, wait_for: str, ready: Callable[[int], bool] = lambda pid: True
 ) -> tuple[int, str]:
     """Run on a pseudo-terminal of its own; once ``wait_for`` was printed and the process is ``ready``, type."""
-    main, side = pty.openpty()
+    main_fd, child_fd = pty.openpty()
     env = environment(TERM="xterm-256color", COLUMNS="100", NO_COLOR="")
     process = subprocess.Popen(
         command(*arguments),
         cwd=folder,
         env=env,
-        stdin=side,
-        stdout=side,
-        stderr=side,
+        stdin=child_fd,
+        stdout=child_fd,
+        stderr=child_fd,
         start_new_session=True,
         preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0),
     )
-    os.close(side)
-    shown, end = "", time.monotonic() + 20
+    os.close(child_fd)
+    output, deadline = "", time.monotonic() + 20
     sent = False
-    while time.monotonic() < end:
-        if not sent and wait_for in shown and ready(process.pid):
-            os.write(main, typed.encode())
+    while time.monotonic() < deadline:
+        if not sent and wait_for in output and ready(process.pid):
+            os.write(main_fd, typed.encode())
             sent = True
-        if select.select([main], [], [], 0.05)[0]:
+        if select.select([main_fd], [], [], 0.05)[0]:
             try:
-                piece = os.read(main, 65536)
+                piece = os.read(main_fd, 65536)
             except OSError:
                 break
-            shown += piece.decode()
+            output += piece.decode()
         elif process.poll() is not None:
             break
-    if process.poll() is None and time.monotonic() >= end:
+    if process.poll() is None and time.monotonic() >= deadline:
         process.kill()
     code = process.wait(5)
-    os.close(main)
-    return code, shown
+    os.close(main_fd)
+    return code, output
 
 
 @pytest.mark.promise("cli-no-prompt")
 @pytest.mark.parametrize(("typed", "code", "enabled"), [("n\n", 3, True), ("\n", 3, True), ("y\n", 0, False)])
 @pytest.mark.full
-def test_a_terminal_is_asked(folder: Path, typed: str, code: int, enabled: bool) -> None:
+def test_destructive_command_prompts_on_a_terminal(folder: Path, typed: str, code: int, enabled: bool) -> None:
     assert call("destination", "add", "orders", "https://example.com/", "-q", cwd=folder).code == 0
     arguments = ("destination", "disable", "orders", "--reason", "x")
-    got, shown = at_terminal(folder, *arguments, typed=typed, wait_for="[y/N]")
-    assert (got, "disable orders and hold" in shown) == (code, True)
+    exit_code, output = at_terminal(folder, *arguments, typed=typed, wait_for="[y/N]")
+    assert (exit_code, "disable orders and hold" in output) == (code, True)
     assert ('"enabled": true' in call("destination", "show", "orders", "-o", "json", cwd=folder).out) is enabled
 
 
 @pytest.mark.full
 def test_ctrl_c_at_a_terminal_drains_the_children_once(folder: Path) -> None:
-    code, shown = at_terminal(
+    code, output = at_terminal(
         folder,
         *("worker", "--processes", "2"),
         typed="\x03",
         wait_for="2 processes",
         ready=lambda pid: len(children(pid)) == 2,
     )
-    assert (code, "Traceback" in shown, "second signal:" in shown) == (0, False, False)
+    assert (code, "Traceback" in output, "second signal:" in output) == (0, False, False)
 
 
 @pytest.mark.promise("cli-terminal-safe")
 @pytest.mark.full
-def test_a_terminal_gets_icons_and_colour_unless_it_says_no(folder: Path) -> None:
+def test_terminal_output_has_colour_unless_no_color_is_set(folder: Path) -> None:
     enqueue(folder, "work", '"permanent"', "a")
     assert call("up", "--until-idle", "-q", cwd=folder).code == 0
-    _, shown = at_terminal(folder, "delivery", "list", typed="", wait_for="never")
-    assert "✗ dead" in shown
-    assert "\x1b[31m" in shown
+    _, output = at_terminal(folder, "delivery", "list", typed="", wait_for="never")
+    assert "✗ dead" in output
+    assert "\x1b[31m" in output
     env = environment(NO_COLOR="1")
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", "import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) >> 8)", *command("delivery", "list")],
         cwd=folder,
         env={**env, "TERM": "xterm-256color"},
@@ -455,13 +453,13 @@ def test_a_terminal_gets_icons_and_colour_unless_it_says_no(folder: Path) -> Non
         stdin=subprocess.DEVNULL,
         timeout=20,
     )
-    assert "✗ dead" in done.stdout
-    assert "\x1b[31m" not in done.stdout
+    assert "✗ dead" in result.stdout
+    assert "\x1b[31m" not in result.stdout
 
 
 @pytest.mark.promise("cli-output")
 @pytest.mark.full
-def test_the_log_is_on_stderr_and_asked_for(folder: Path) -> None:
+def test_info_logs_go_to_stderr_only_when_verbose(folder: Path) -> None:
     enqueue(folder, "work", '"retry"', "a")
     quiet = call("up", "--until-idle", cwd=folder)
     enqueue(folder, "work", '"retry"', "b")

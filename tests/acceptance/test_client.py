@@ -12,7 +12,7 @@ from pathlib import Path
 from uuid import uuid4
 
 import pytest
-from tests.acceptance.console_rig import BUSY, OK, Night, night
+from tests.acceptance.console_rig import BUSY, OK, ConsoleRig, console_rig
 
 from redrive import JobSpec, Policy
 from redrive.api import Api
@@ -29,70 +29,83 @@ from redrive.recovery.preview import Selection
 
 
 @pytest.fixture
-def here(tmp_path: Path) -> Iterator[Night]:
-    with night(tmp_path / "l.db", approve_over=2) as made:
-        made.destination("hooks", "default")
-        yield made
+def testbed(tmp_path: Path) -> Iterator[ConsoleRig]:
+    with console_rig(tmp_path / "l.db", approve_over=2) as rig:
+        rig.destination("hooks", "default")
+        yield rig
 
 
 @pytest.fixture
-def address(here: Night) -> Iterator[str]:
-    server = AsgiServer(Api(here.app), "127.0.0.1", 0, only=True)
+def address(testbed: ConsoleRig) -> Iterator[str]:
+    server = AsgiServer(Api(testbed.app), "127.0.0.1", 0, only=True)
     yield server.address
     server.close()
 
 
 @pytest.mark.promise("client-as-library")
-def test_it_does_and_tells_what_the_library_does(here: Night, address: str) -> None:
-    app = here.app
-    with Client(address, here.token("ada")) as far:
+def test_client_returns_the_same_results_as_the_library(testbed: ConsoleRig, address: str) -> None:
+    app = testbed.app
+    with Client(address, testbed.token("ada")) as client:
         for event_id, payload in (("E", {"n": 1}), (uuid4(), '{"n": 1}'), (("a", 5), b"[]")):
-            made = far.publish("order.paid", payload, event_id=event_id)
-            assert made.created
-            again = app.publish("order.paid", payload, event_id=event_id)
-            assert (again.event_id, again.created, again.deliveries) == (made.event_id, False, made.deliveries)
-        assert far.publish("order.paid", {}, event_id=UNIQUE).created
+            publication = client.publish("order.paid", payload, event_id=event_id)
+            assert publication.created
+            duplicate = app.publish("order.paid", payload, event_id=event_id)
+            assert (duplicate.event_id, duplicate.created, duplicate.deliveries) == (
+                publication.event_id,
+                False,
+                publication.deliveries,
+            )
+        assert client.publish("order.paid", {}, event_id=UNIQUE).created
         policy = Policy(max_attempts=2, max_age="1h")
         jobs = [
             JobSpec("mail", [1], key=b"k", policy=policy),
             JobSpec("mail", None, key=UNIQUE, policy=policy, delay=60),
         ]
-        first, _ = far.enqueue_many(jobs, allow_unknown=True)
+        first, _ = client.enqueue_many(jobs, allow_unknown=True)
         assert app.enqueue_many(jobs[:1], allow_unknown=True)[0].delivery_id == first.delivery_id
         assert app.operations.policy(first.delivery_id) == policy
         with pytest.raises(Conflict, match="type or payload"):
-            far.publish("order.paid", {"n": 2}, event_id="E")
-        here.work(BUSY)
-        far_away, near = far.operations, app.operations
-        chosen = DeliveryFilter(handler="webhook")
-        assert far_away.search(chosen).items == near.search(chosen).items
-        one = made.deliveries[0]
-        assert (far_away.show(one), far_away.attempts(one)) == (near.show(one), near.attempts(one))
-        assert far_away.dead_letter_counts(DeadLetterFilter(tenant="default")) == near.dead_letter_counts(
+            client.publish("order.paid", {"n": 2}, event_id="E")
+        testbed.work(BUSY)
+        remote_ops, local_ops = client.operations, app.operations
+        webhooks = DeliveryFilter(handler="webhook")
+        assert remote_ops.search(webhooks).items == local_ops.search(webhooks).items
+        delivery_id = publication.deliveries[0]
+        assert (remote_ops.show(delivery_id), remote_ops.attempts(delivery_id)) == (
+            local_ops.show(delivery_id),
+            local_ops.attempts(delivery_id),
+        )
+        assert remote_ops.dead_letter_counts(DeadLetterFilter(tenant="default")) == local_ops.dead_letter_counts(
             DeadLetterFilter(tenant="default")
         )
-        assert [letter.delivery for letter in far_away.dead_letters(DeadLetterFilter(deliveries=[one])).items] == [one]
-        for desk in (far_away, near):
+        assert [
+            dead_letter.delivery
+            for dead_letter in remote_ops.dead_letters(DeadLetterFilter(deliveries=[delivery_id])).items
+        ] == [delivery_id]
+        for operations in (remote_ops, local_ops):
             assert (
-                desk.dead_letters(DeadLetterFilter(deliveries=[])).items,
-                desk.dead_letter_counts(DeadLetterFilter(deliveries=[])),
+                operations.dead_letters(DeadLetterFilter(deliveries=[])).items,
+                operations.dead_letter_counts(DeadLetterFilter(deliveries=[])),
             ) == ([], [])
-        assert (far_away.due(), far_away.workers()) == (near.due(), list(near.workers()))
-        assert far_away.payload(one) == near.payload(one)
-        assert far.audit.list().items == app.audit.list().items
-        assert far.destinations.list()[0].as_dict() == app.destinations.list()[0].as_dict()
+        assert (remote_ops.due(), remote_ops.workers()) == (local_ops.due(), list(local_ops.workers()))
+        assert remote_ops.payload(delivery_id) == local_ops.payload(delivery_id)
+        assert client.audit.list().items == app.audit.list().items
+        assert client.destinations.list()[0].as_dict() == app.destinations.list()[0].as_dict()
         with pytest.raises(NotFound, match="no delivery"):
-            far_away.show("dlv_00000000000000000000000000")
+            remote_ops.show("dlv_00000000000000000000000000")
 
 
 @pytest.mark.promise("client-as-library")
-def test_two_people_bring_work_back_from_afar(here: Night, address: str) -> None:
-    dead = here.publish(3, "default")
-    here.work(BUSY)
-    ada, ben = Client(address, here.token("ada", Role.OPERATOR)), Client(address, here.token("ben", Role.APPROVER))
-    chosen = Selection(DeadLetterFilter(destination=here.ids["hooks"]))
-    assert ada.plans.preview(chosen).selected == 3
-    plan = ada.plans.create(chosen, reason="mended", pacing=Pacing(rate=Rate(10, 1_000_000), canary=0))
+def test_replay_is_planned_and_approved_through_the_client(testbed: ConsoleRig, address: str) -> None:
+    dead = testbed.publish(3, "default")
+    testbed.work(BUSY)
+    ada, ben = (
+        Client(address, testbed.token("ada", Role.OPERATOR)),
+        Client(address, testbed.token("ben", Role.APPROVER)),
+    )
+    selection = Selection(DeadLetterFilter(destination=testbed.ids["hooks"]))
+    assert ada.plans.preview(selection).selected == 3
+    plan = ada.plans.create(selection, reason="mended", pacing=Pacing(rate=Rate(10, 1_000_000), canary=0))
     assert plan.awaits_approval
     with pytest.raises(Forbidden):
         ada.plans.approve(plan.id, reason="fine")
@@ -100,108 +113,111 @@ def test_two_people_bring_work_back_from_afar(here: Night, address: str) -> None
     ada.releases.start(plan.id)
     assert ada.releases.halt_all(reason="wait") == [plan.id]
     assert ada.releases.resume(plan.id, reason="go on", rate=Rate(5, 1_000_000)).pace == Rate(5, 1_000_000)
-    here.release(OK)
-    done = ada.releases.watch(plan.id, stop=threading.Event(), wait_s=5, seen=lambda view: None)
-    assert (done.state, done.delivered, done.approver) == ("done", 3, "ben")
+    testbed.release(OK)
+    replay = ada.releases.watch(plan.id, stop=threading.Event(), wait_s=5, seen=lambda view: None)
+    assert (replay.state, replay.delivered, replay.approver) == ("done", 3, "ben")
     ada.operations.pausing.pause(Gate(GateKind.DESTINATION, "hooks"), reason="moving", for_us=60_000_000)
     assert [pause.reason for pause in ben.operations.pausing.active_pauses().pauses] == ["moving"]
     assert ben.operations.pausing.in_doubt(Gate(GateKind.DESTINATION, "hooks"), paused=True) == Count(0)
-    assert here.app.operations.show(dead[0]).disposition == "delivered"
+    assert testbed.app.operations.show(dead[0]).disposition == "delivered"
     ada.close()
     ben.close()
 
 
 @pytest.mark.promise("redrive-by-people", "api-recovery")
-def test_a_program_brings_nothing_back_twice_that_nobody_has_mended(here: Night, address: str) -> None:
-    here.publish(1, "default")
-    here.work(BUSY)
-    chosen = Selection(DeadLetterFilter(destination=here.ids["hooks"]))
-    with Client(address, here.token("ada", Role.OPERATOR)) as ada:
-        ada.plans.create(chosen, reason="perhaps now", start=True)
-        here.release(BUSY)
+def test_unattended_second_replay_needs_evidence_of_a_fix(testbed: ConsoleRig, address: str) -> None:
+    testbed.publish(1, "default")
+    testbed.work(BUSY)
+    selection = Selection(DeadLetterFilter(destination=testbed.ids["hooks"]))
+    with Client(address, testbed.token("ada", Role.OPERATOR)) as ada:
+        ada.plans.create(selection, reason="perhaps now", start=True)
+        testbed.release(BUSY)
         with pytest.raises(Conflict, match="1 of these"):
-            ada.plans.create(chosen, reason="perhaps now", start=True)
-        plan = ada.plans.create(chosen, reason="perhaps now")
+            ada.plans.create(selection, reason="perhaps now", start=True)
+        plan = ada.plans.create(selection, reason="perhaps now")
         with pytest.raises(Conflict, match=r"no evidence.* hooks "):
             ada.releases.start(plan.id)
         assert ada.releases.start(plan.id, attended=True).state == "releasing"
 
 
 @pytest.mark.promise("client-as-library")
-def test_nothing_is_planned_or_closed_but_what_was_looked_at(here: Night, address: str) -> None:
+def test_plan_and_discard_reject_a_stale_preview(testbed: ConsoleRig, address: str) -> None:
     """Also by a token for one tenant, and where as many are dead as before."""
-    here.destination("portal", "acme")
-    chosen = Selection(DeadLetterFilter(tenant="acme"))
-    with Client(address, here.token("ada", Role.OPERATOR, ["acme"])) as ada:
+    testbed.destination("portal", "acme")
+    selection = Selection(DeadLetterFilter(tenant="acme"))
+    with Client(address, testbed.token("ada", Role.OPERATOR, ["acme"])) as ada:
 
-        def one_dies() -> str:
-            (delivery,) = here.publish(1, "acme")
-            here.work(BUSY)
+        def make_dead_letter() -> str:
+            (delivery,) = testbed.publish(1, "acme")
+            testbed.work(BUSY)
             return delivery
 
-        first = one_dies()
-        plan, letters = ada.plans.preview(chosen), ada.dead_letters.preview(chosen)
-        assert (plan.selected, letters.count) == (1, 1)
-        here.app.plans.create(chosen, reason="mended", start=True)
-        here.release(BUSY)
+        first = make_dead_letter()
+        plan, discard_preview = ada.plans.preview(selection), ada.dead_letters.preview(selection)
+        assert (plan.selected, discard_preview.count) == (1, 1)
+        testbed.app.plans.create(selection, reason="mended", start=True)
+        testbed.release(BUSY)
         with pytest.raises(Conflict, match="selection has changed"):
-            ada.plans.create(chosen, reason="mended", seen=plan)  # it has died again, and nobody has looked at that
-        here.app.dead_letters.discard(Selection(deliveries=(first,)), reason="a test")
-        one_dies()
+            ada.plans.create(selection, reason="mended", seen=plan)  # it has died again, and nobody has looked at that
+        testbed.app.dead_letters.discard(Selection(deliveries=(first,)), reason="a test")
+        make_dead_letter()
         with pytest.raises(Conflict, match="selection has changed"):
-            ada.plans.create(chosen, reason="mended", seen=plan)
+            ada.plans.create(selection, reason="mended", seen=plan)
         with pytest.raises(Conflict, match="selection has changed"):
-            ada.dead_letters.discard(chosen, reason="a test", seen=letters)
-        assert ada.dead_letters.discard(chosen, reason="a test", seen=ada.dead_letters.preview(chosen)) == 1
+            ada.dead_letters.discard(selection, reason="a test", seen=discard_preview)
+        assert ada.dead_letters.discard(selection, reason="a test", seen=ada.dead_letters.preview(selection)) == 1
 
 
 @pytest.mark.promise("client-as-library")
-def test_a_destinations_name_is_of_the_tokens_own_tenant(here: Night, address: str) -> None:
-    here.destination("hooks", "acme")
-    portal = here.destination("portal", "acme")
-    with Client(address, here.token("ada", Role.OPERATOR, ["acme"])) as own, Client(address, here.token("root")) as far:
-        assert own.destinations.get("hooks").tenant == "acme"
-        assert own.destinations.disable("portal", reason="moving") == 0
-        assert far.destinations.get("hooks").tenant == "default"
+def test_destination_name_resolves_in_the_tokens_tenant(testbed: ConsoleRig, address: str) -> None:
+    testbed.destination("hooks", "acme")
+    portal = testbed.destination("portal", "acme")
+    with (
+        Client(address, testbed.token("ada", Role.OPERATOR, ["acme"])) as tenant_client,
+        Client(address, testbed.token("root")) as admin_client,
+    ):
+        assert tenant_client.destinations.get("hooks").tenant == "acme"
+        assert tenant_client.destinations.disable("portal", reason="moving") == 0
+        assert admin_client.destinations.get("hooks").tenant == "default"
         with pytest.raises(NotFound, match=r"'default'.* no destination 'portal'"):
-            far.destinations.enable("portal")
-        assert not far.destinations.get("portal", tenant="acme").enabled
-        changed = replace(far.destinations.get(portal).settings, event_types=("order.*",))
-        assert far.destinations.update(portal, changed).settings.event_types == ("order.*",)
-    assert here.app.destinations.get(portal).settings.url == "https://example.com/hooks", (
+            admin_client.destinations.enable("portal")
+        assert not admin_client.destinations.get("portal", tenant="acme").enabled
+        changed = replace(admin_client.destinations.get(portal).settings, event_types=("order.*",))
+        assert admin_client.destinations.update(portal, changed).settings.event_types == ("order.*",)
+    assert testbed.app.destinations.get(portal).settings.url == "https://example.com/hooks", (
         "a path that is not told stays"
     )
 
 
-def test_it_waits_for_a_server_and_says_who_is_not_there(here: Night) -> None:
-    with socket.socket() as taken:
-        taken.bind(("127.0.0.1", 0))
-        port = taken.getsockname()[1]
-    far = Client(f"http://127.0.0.1:{port}", here.token("ada"), patience_s=0)
+def test_client_retries_until_the_server_is_reachable(testbed: ConsoleRig) -> None:
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        port = probe.getsockname()[1]
+    client = Client(f"http://127.0.0.1:{port}", testbed.token("ada"), patience_s=0)
     with pytest.raises(LedgerUnavailable, match="cannot be reached"):
-        far.publish("order.paid", {}, event_id="E")
-    patient = Client(f"http://127.0.0.1:{port}", here.token("ada"), patience_s=20)
-    with ThreadPoolExecutor(1) as aside:
-        made = aside.submit(patient.publish, "order.paid", {}, event_id="E")
+        client.publish("order.paid", {}, event_id="E")
+    retrying_client = Client(f"http://127.0.0.1:{port}", testbed.token("ada"), patience_s=20)
+    with ThreadPoolExecutor(1) as executor:
+        future = executor.submit(retrying_client.publish, "order.paid", {}, event_id="E")
         time.sleep(0.1)
-        server = AsgiServer(Api(here.app), "127.0.0.1", port, only=True)
+        server = AsgiServer(Api(testbed.app), "127.0.0.1", port, only=True)
         try:
-            assert made.result(20).created
-            with pytest.raises(Unauthenticated), Client(server.address, "redrive_x") as nobody:
-                nobody.operations.due()
+            assert future.result(20).created
+            with pytest.raises(Unauthenticated), Client(server.address, "redrive_x") as unauthenticated:
+                unauthenticated.operations.due()
         finally:
-            patient.close()
+            retrying_client.close()
             server.close()
 
 
 @pytest.mark.promise("api-at-once")
-def test_two_hundred_clients_at_once_are_all_answered(here: Night, address: str) -> None:
-    token, start = here.token("ada"), threading.Barrier(200)
+def test_two_hundred_concurrent_clients_all_succeed(testbed: ConsoleRig, address: str) -> None:
+    token, start = testbed.token("ada"), threading.Barrier(200)
 
     def publish(number: int) -> bool:
         start.wait(30)
-        with Client(address, token) as far:
-            return far.publish("order.paid", {"n": number}, event_id=number).created
+        with Client(address, token) as client:
+            return client.publish("order.paid", {"n": number}, event_id=number).created
 
-    with ThreadPoolExecutor(200) as all_at_once:
-        assert all(all_at_once.map(publish, range(200)))
+    with ThreadPoolExecutor(200) as pool:
+        assert all(pool.map(publish, range(200)))

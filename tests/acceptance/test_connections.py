@@ -62,12 +62,12 @@ def true_in_child(condition: Callable[[], bool]) -> bool:
 
 
 def open_files() -> set[tuple[int, int]]:
-    found = set()
+    file_ids = set()
     for entry in Path("/dev/fd").iterdir():
         with suppress(OSError):
             stat = os.fstat(int(entry.name))
-            found.add((stat.st_dev, stat.st_ino))
-    return found
+            file_ids.add((stat.st_dev, stat.st_ino))
+    return file_ids
 
 
 def test_forked_client_opens_its_own_connection() -> None:

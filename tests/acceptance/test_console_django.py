@@ -10,7 +10,7 @@ from pathlib import Path
 import httpx2
 import pytest
 from tests.acceptance.cli_rig import environment, write
-from tests.acceptance.console_rig import OWN, Night, night
+from tests.acceptance.console_rig import SAME_ORIGIN, ConsoleRig, console_rig
 from tests.acceptance.test_console import form, link
 from tests.services import python
 
@@ -40,49 +40,51 @@ urlpatterns = [re_path("(.*)", lambda request, path: HttpResponse(f"the shop at 
 
 
 @pytest.fixture
-def here(tmp_path: Path) -> Iterator[Night]:
-    with night(tmp_path / "ledger.db") as made:
-        yield made
+def testbed(tmp_path: Path) -> Iterator[ConsoleRig]:
+    with console_rig(tmp_path / "ledger.db") as rig:
+        yield rig
 
 
 @pytest.fixture
-def address(here: Night, tmp_path: Path) -> Iterator[str]:
+def address(testbed: ConsoleRig, tmp_path: Path) -> Iterator[str]:
     """Serve Django and the console with uvicorn, and yield the URL."""
     (tmp_path / "shop").mkdir()
-    (asgi,) = (one for one in re.findall(r"```python\n(.*?)```", PAGE.read_text("utf-8"), re.DOTALL) if "django" in one)
+    (asgi,) = (
+        block for block in re.findall(r"```python\n(.*?)```", PAGE.read_text("utf-8"), re.DOTALL) if "django" in block
+    )
     write(tmp_path, [*PROJECT, ("asgi.py", asgi)])
-    served = [sys.executable, "-m", "uvicorn", "asgi:application", "--port", "0"]
-    server = python.Popen(served, cwd=tmp_path, env=environment(), stderr=python.subprocess.PIPE, text=True)
-    said = ""
-    while not (found := re.search(r"running on (http://\S+)", said)):
+    command = [sys.executable, "-m", "uvicorn", "asgi:application", "--port", "0"]
+    server = python.Popen(command, cwd=tmp_path, env=environment(), stderr=python.subprocess.PIPE, text=True)
+    log = ""
+    while not (match := re.search(r"running on (http://\S+)", log)):
         line = server.stderr.readline()
-        assert line, said
-        said += line
-    yield found[1]
+        assert line, log
+        log += line
+    yield match[1]
     server.terminate()
     server.communicate()
 
 
 @pytest.mark.promise("console-mounts")
-def test_both_work_under_one_address(here: Night, address: str) -> None:
-    here.destination("portal")
-    (delivery,) = here.publish()
-    with httpx2.Client(base_url=address, headers=OWN, follow_redirects=True) as browser:
+def test_django_and_the_console_share_one_address(testbed: ConsoleRig, address: str) -> None:
+    testbed.destination("portal")
+    (delivery,) = testbed.publish()
+    with httpx2.Client(base_url=address, headers=SAME_ORIGIN, follow_redirects=True) as browser:
         assert browser.get("/").text == "the shop at /, []"
         assert browser.get("/redriven").text.startswith("the shop at /redriven")
-        asked = browser.get("/redrive/deliveries")
-        assert asked.url.path == "/redrive/sign-in"
-        action, filled = form(asked.text, "Sign in")
-        page = browser.post(action, data=filled | {"token": here.token("ada")})
+        redirected = browser.get("/redrive/deliveries")
+        assert redirected.url.path == "/redrive/sign-in"
+        action, filled = form(redirected.text, "Sign in")
+        page = browser.post(action, data=filled | {"token": testbed.token("ada")})
         assert page.url.path == "/redrive/deliveries"
         page = browser.get(link(page.text, "lease.paid"))
         assert page.url.path == f"/redrive/deliveries/{delivery}"
-        page = browser.get(f"/redrive/destinations/{here.ids['portal']}")
+        page = browser.get(f"/redrive/destinations/{testbed.ids['portal']}")
         action, filled = form(page.text, "Pause portal")
         page = browser.post(action, data=filled | {"reason": "moving"})
         assert (page.status_code, "moving" in page.text) == (200, True)
         assert browser.get("/").text == "the shop at /, []", "the console's cookies are its own"
-    assert [pause.actor for pause in here.app.operations.pausing.active_pauses().pauses] == ["ada"]
+    assert [pause.actor for pause in testbed.app.operations.pausing.active_pauses().pauses] == ["ada"]
 
 
 SESSION_AUTHENTICATION = """

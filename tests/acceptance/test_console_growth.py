@@ -37,14 +37,14 @@ def nodes(plan: dict[str, Any]) -> Iterator[dict[str, Any]]:
         yield from nodes(part)
 
 
-def looked_at(plan: dict[str, Any]) -> int:
+def rows_read(plan: dict[str, Any]) -> int:
     """Count the table rows that a statement read, including those filtered out."""
-    taken = 0.0
+    total = 0.0
     for node in nodes(plan):
         if "Relation Name" in node:
             rows = sum(node.get(name, 0) for name in ("Actual Rows", "Rows Removed by Filter"))
-            taken += rows * node["Actual Loops"]
-    return round(taken)
+            total += rows * node["Actual Loops"]
+    return round(total)
 
 
 class Reader:
@@ -61,17 +61,17 @@ class Reader:
             assert self.client.get(path).status_code == 200, path
             plans = [json.loads(text)["Plan"] for text in PLAN.findall(log.read())]
         assert plans, path
-        return len(plans), sum(map(looked_at, plans))
+        return len(plans), sum(map(rows_read, plans))
 
 
-def ran(tx: Tx, now: int, seqs: Sequence[int]) -> None:
+def record_runs(tx: Tx, now: int, seqs: Sequence[int]) -> None:
     """Record deliveries as runs of a schedule."""
     schedules.begin(tx, now, "nightly", "0 2 * * *", "bill", 0, now)
     schedules.record(tx, now, "nightly", [(now - number, DueDecision.RUN, seq) for number, seq in enumerate(seqs)])
 
 
 @pytest.mark.promise("console-growth")
-def test_no_page_reads_more_because_more_was_delivered(
+def test_rows_read_per_page_do_not_grow_with_the_ledger(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("redrive.insight.bounded_queries._TIME_LIMIT_S", 0)  # scan only one chunk
@@ -86,27 +86,27 @@ def test_no_page_reads_more_because_more_was_delivered(
     with Redrive(database, schedules=nightly, recovery={"approve_over": "never"}) as app:
         target = app.destinations.add("bank", DestinationSettings("https://example.com/hooks")).destination_id
         dead = growth_fill.fill(database, DEAD, "bill", dead=True, destination=target)
-        app.ledger.transact_sync(partial(ran, seqs=dead[:40]))
+        app.ledger.transact_sync(partial(record_runs, seqs=dead[:40]))
         redrive = app.plans.create(Selection(), reason="mended", pacing=Pacing(canary=0)).id
         app.releases.start(redrive)
         app.releases.step(redrive)
-        found: list[dict[str, tuple[int, int]]] = []
+        costs: list[dict[str, tuple[int, int]]] = []
         for count in (FEW, MANY - FEW):
             growth_fill.fill(database, count, "bill", finished=True, destination=target)
             growth_fill.settle(database)
             reader = Reader(app, postgres)
-            looked = pages(app, target) | {"a redrive": f"/redrives/{redrive}", "as CSV": f"/redrives/{redrive}.csv"}
-            found.append({page: reader.at(path) for page, path in looked.items()})
+            paths = pages(app, target) | {"a redrive": f"/redrives/{redrive}", "as CSV": f"/redrives/{redrive}.csv"}
+            costs.append({page: reader.at(path) for page, path in paths.items()})
         growth_fill.doubt(database, growth_fill.fill(database, DEAD, "webhook", destination=target))
         before = reader.at(IN_DOUBT)[1]
         growth_fill.fill(database, MANY, "webhook", destination=target)
         growth_fill.settle(database)
         assert reader.at(IN_DOUBT)[1] < before + FEW, "what may have taken effect is found among very many that wait"
-    few, many = found
+    small, large = costs
     grown = {
-        page: (few[page], many[page])
-        for page in few
-        if many[page][0] > few[page][0] + 10 or many[page][1] > 1.2 * few[page][1] + 200
+        page: (small[page], large[page])
+        for page in small
+        if large[page][0] > small[page][0] + 10 or large[page][1] > 1.2 * small[page][1] + 200
     }
     assert grown == {}, "statements and rows, before and after"
-    assert max(rows for _, rows in many.values()) < MANY, "a page reads them all"
+    assert max(rows for _, rows in large.values()) < MANY, "a page reads them all"

@@ -7,36 +7,38 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
-from tests.acceptance.console_rig import INVALID, night
+from tests.acceptance.console_rig import INVALID, console_rig
 
 from redrive.webhooks.settings import SigningSecret
 
-MOST = 80
+MAX_PAGES = 80
 ID = re.compile(r'\bid="([^"]+)"')
 LABEL = re.compile(r'<label for="([^"]+)"[^>]*>([^<]+)<')
 LINK = re.compile(r'href="(/[^"#]*)')
 
 
 @pytest.mark.promise("console-names")
-def test_each_name_of_a_page_belongs_to_one_thing(tmp_path: Path) -> None:
-    with night(tmp_path / "ledger.db") as here:
-        here.destination("bank", secrets=(SigningSecret("env:BANK_SECRET"),))
-        here.publish(3)
-        here.work(INVALID)
-        here.publish()
-        client = here.browser()
-        pages, seen = ["/"], dict[str, str]()
+def test_element_ids_and_labels_are_unique_on_each_page(tmp_path: Path) -> None:
+    with console_rig(tmp_path / "ledger.db") as rig:
+        rig.destination("bank", secrets=(SigningSecret("env:BANK_SECRET"),))
+        rig.publish(3)
+        rig.work(INVALID)
+        rig.publish()
+        client = rig.browser()
+        pages, html_by_path = ["/"], dict[str, str]()
         for path in pages:
-            if len(seen) < MOST and path not in seen and "sign" not in path:
-                answer = client.get(path)
-                if answer.status_code == 200 and "text/html" in answer.headers["content-type"]:
-                    seen[path] = answer.text
-                    pages += [one.replace("&amp;", "&") for one in LINK.findall(answer.text)]
-    assert any(path.endswith("/settings") for path in seen)
-    wrong = {}
-    for path, text in seen.items():
+            if len(html_by_path) < MAX_PAGES and path not in html_by_path and "sign" not in path:
+                response = client.get(path)
+                if response.status_code == 200 and "text/html" in response.headers["content-type"]:
+                    html_by_path[path] = response.text
+                    pages += [href.replace("&amp;", "&") for href in LINK.findall(response.text)]
+    assert any(path.endswith("/settings") for path in html_by_path)
+    problems = {}
+    for path, text in html_by_path.items():
         ids, labels = Counter(ID.findall(text)), LABEL.findall(text)
-        twice = [one for one, count in (ids + Counter(said for _, said in labels)).items() if count > 1]
-        if twice or not {name for name, _ in labels} <= set(ids):
-            wrong[path] = twice
-    assert wrong == {}
+        duplicates = [
+            duplicate for duplicate, count in (ids + Counter(label for _, label in labels)).items() if count > 1
+        ]
+        if duplicates or not {name for name, _ in labels} <= set(ids):
+            problems[path] = duplicates
+    assert problems == {}

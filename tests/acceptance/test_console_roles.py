@@ -9,7 +9,7 @@ from typing import Any, Final
 import pytest
 from starlette.testclient import TestClient
 from tests.acceptance.cli_rig import SECRET, Receiver, receiver
-from tests.acceptance.console_rig import INVALID, Night, night
+from tests.acceptance.console_rig import INVALID, ConsoleRig, console_rig
 
 from redrive.console.application import ACTIONS, OF_EVENTS
 from redrive.domain.actor import Role
@@ -59,31 +59,31 @@ LIMITS: Final[Mapping[str, Mapping[str, list[str]]]] = {
 """Token restrictions by name."""
 
 
-class Office:
+class FormRig:
     """A destination with a local receiver, a dead letter and a plan to replay it."""
 
-    def __init__(self, here: Night, far: Receiver) -> None:
-        self.here = here
-        one = here.destination("portal")
-        here.reach("portal", far)
-        (delivery,) = here.publish()
-        here.work(INVALID)
-        plan = here.app.plans.create(Selection(deliveries=(delivery,)), reason="mended", actor="dev")
+    def __init__(self, rig: ConsoleRig, endpoint: Receiver) -> None:
+        self.here = rig
+        destination_id = rig.destination("portal")
+        rig.reach("portal", endpoint)
+        (delivery,) = rig.publish()
+        rig.work(INVALID)
+        plan = rig.app.plans.create(Selection(deliveries=(delivery,)), reason="mended", actor="dev")
         self.ids = {
             "deliveries": delivery,
-            "destinations": one,
+            "destinations": destination_id,
             "redrives": plan.id,
             "pauses": "",
             "bulk": "",
             "sweeps": "notes",
         }
 
-    def post(self, person: TestClient, path: str, filled: Mapping[str, str]) -> int:
+    def post(self, user: TestClient, path: str, fields: Mapping[str, str]) -> int:
         """Submit a form and return the response status."""
-        thing = path.split("/")[1]
-        one = self.ids.get(thing, "")
-        at = path.replace("{id:path}", one).replace("{id}", one)
-        return person.post(at, data={"reason": "x", **filled}, follow_redirects=False).status_code
+        resource = path.split("/")[1]
+        resource_id = self.ids.get(resource, "")
+        url = path.replace("{id:path}", resource_id).replace("{id}", resource_id)
+        return user.post(url, data={"reason": "x", **fields}, follow_redirects=False).status_code
 
     def stands(self) -> list[Any]:
         """Return the contents of every table that a form can change."""
@@ -92,48 +92,50 @@ class Office:
 
 
 @pytest.fixture
-def far() -> Iterator[Receiver]:
-    with receiver() as made:
-        yield made
+def endpoint() -> Iterator[Receiver]:
+    with receiver() as server:
+        yield server
 
 
 @pytest.fixture
-def office(tmp_path: Path, far: Receiver, monkeypatch: pytest.MonkeyPatch) -> Iterator[Office]:
+def form_rig(tmp_path: Path, endpoint: Receiver, monkeypatch: pytest.MonkeyPatch) -> Iterator[FormRig]:
     monkeypatch.setenv("PORTAL_SECRET", SECRET)
-    with night(tmp_path / "ledger.db") as here:
-        yield Office(here, far)
+    with console_rig(tmp_path / "ledger.db") as rig:
+        yield FormRig(rig, endpoint)
 
 
 @pytest.mark.promise("console-refusals")
-def test_every_form_takes_its_role_and_is_refused_to_others(office: Office, far: Receiver) -> None:
+def test_every_form_enforces_its_role_and_scope(form_rig: FormRig, endpoint: Receiver) -> None:
     assert {path for path, *_ in FORMS} == ACTIONS.keys()
-    wrong = []
-    for whose, limits in LIMITS.items():
+    mismatches = []
+    for restriction, limits in LIMITS.items():
         for role in Role:
-            person = office.here.browser(f"{role.label} of {whose}", role, **limits)
-            for path, filled, least in FORMS:
-                refused = role < least
-                refused |= whose == "lease events" and ACTIONS[path].act not in OF_EVENTS
-                refused |= whose == "acme" and path.endswith(
+            user = form_rig.here.browser(f"{role.label} of {restriction}", role, **limits)
+            for path, filled, min_role in FORMS:
+                refused = role < min_role
+                refused |= restriction == "lease events" and ACTIONS[path].act not in OF_EVENTS
+                refused |= restriction == "acme" and path.endswith(
                     ("/secret", "/limits", "/pauses", "/confirm")
                 )  # resources shared by all tenants
-                status = office.post(person, path, filled)
+                status = form_rig.post(user, path, filled)
                 if (status == 403) is not refused or status >= 500:
-                    wrong.append(f"{path} {filled}, {role.label} of {whose}: {status}")
-    assert wrong == [], "\n".join(wrong)
-    assert len(far.seen) == 6, "it was tested by three roles of all, and by three of acme"
+                    mismatches.append(f"{path} {filled}, {role.label} of {restriction}: {status}")
+    assert mismatches == [], "\n".join(mismatches)
+    assert len(endpoint.seen) == 6, "it was tested by three roles of all, and by three of acme"
 
 
 @pytest.mark.promise("console-tenants")
 @pytest.mark.full
-def test_no_form_touches_another_tenants_work(office: Office) -> None:
-    before = office.stands()
+def test_no_form_touches_another_tenants_work(form_rig: FormRig) -> None:
+    before = form_rig.stands()
     for role in Role:
-        stranger = office.here.browser(f"{role.label} of zoe", role, ["zoe"])
+        stranger = form_rig.here.browser(f"{role.label} of zoe", role, ["zoe"])
         for path, filled, _ in FORMS:
-            status = office.post(stranger, path, filled)
+            status = form_rig.post(stranger, path, filled)
             # These bulk actions succeed, but match nothing for this tenant.
-            own = {303} if path in ("/redrives/halt", "/deliveries/hold", "/deliveries/release") else set()
-            own |= {409} if path.startswith("/bulk/discard") else set()  # the form has no digest from a preview
-            assert status in ({403} if role is Role.VIEWER else {403, 404, 422} | own), (path, role)
-    assert office.stands() == before
+            also_allowed = {303} if path in ("/redrives/halt", "/deliveries/hold", "/deliveries/release") else set()
+            also_allowed |= (
+                {409} if path.startswith("/bulk/discard") else set()
+            )  # the form has no digest from a preview
+            assert status in ({403} if role is Role.VIEWER else {403, 404, 422} | also_allowed), (path, role)
+    assert form_rig.stands() == before

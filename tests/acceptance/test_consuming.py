@@ -13,9 +13,9 @@ from typing import Any
 import pytest
 import redis
 from botocore.client import BaseClient
-from tests.acceptance.cli_rig import call, finished, ok, run, spawn, until
-from tests.acceptance.console_rig import night
-from tests.acceptance.source_rig import FIXTURES, Source, logged, working
+from tests.acceptance.cli_rig import call, ok, run, spawn, until, wait_for_exit
+from tests.acceptance.console_rig import console_rig
+from tests.acceptance.source_rig import FIXTURES, Source, captured_log, running_worker
 from tests.exposition import read
 from tests.services.brokers import RedisServer
 
@@ -93,7 +93,7 @@ def test_poison_messages_are_dead_lettered_and_block_nothing(source: Source, url
     queues = source.create(key="order.id", tenant="shop")
     source.publish([first, *poison, first, last])
     source.publish([first], {"shop": "from-header"})
-    with Redrive(url, queues=queues, max_payload_bytes=500) as app, logged() as log:
+    with Redrive(url, queues=queues, max_payload_bytes=500) as app, captured_log() as log:
         app.init()
         attempts = record(app)
         app.run(burst=True)
@@ -116,7 +116,7 @@ def test_a_redelivered_message_gets_no_new_budget(source: Source, app: Redrive) 
     attempts.clear()
 
     app.add_queues(queues)
-    with working(app):
+    with running_worker(app):
         until(lambda: app.operations.status().duplicates.count and not source.remaining())
     assert (attempts, accepted(app), app.operations.status().dead_letters_open.count) == ([], 1, 1)
     assert (source.remaining(), source.dead_bodies()) == (0, [])
@@ -152,7 +152,7 @@ def test_killed_workers_lose_and_duplicate_no_job(source: Source, app: Redrive, 
                 until(lambda turn=turn: accepted(app) > turn * share, 60 + share)
             finally:
                 worker.kill()
-        assert finished(worker).code == -signal.SIGKILL
+        assert wait_for_exit(worker).code == -signal.SIGKILL
     source.publish([messages])  # so that the last worker has started before it is stopped
     messages += 1
     worker = spawn(*WORKER, cwd=Path.cwd())
@@ -161,7 +161,7 @@ def test_killed_workers_lose_and_duplicate_no_job(source: Source, app: Redrive, 
         until(lambda: not source.remaining())
     finally:
         worker.terminate()
-    assert finished(worker).code == 0
+    assert wait_for_exit(worker).code == 0
     jobs = set(Path("shipped").read_text().splitlines())
     assert sorted(int(job.split()[0]) for job in jobs) == list(range(messages))
     assert (accepted(app), source.dead_bodies()) == (messages, [])
@@ -181,11 +181,11 @@ def test_backpressure_leaves_messages_in_the_broker(source: Source, app: Redrive
     app.operations.pausing.pause(Gate(GateKind.TENANT, "default"), reason="lets jobs accumulate")
     ok("resume", "--all", "--reason", "done")
     app.run(burst=True)
-    taken = accepted(app)
-    assert 5 <= taken < 10
-    with working(app):
+    backlog = accepted(app)
+    assert 5 <= backlog < 10
+    with running_worker(app):
         until(lambda: ok("why", "orders", "-o", "json").json["code"] == "queue_backlog")
-        assert gauges() == {"up": [1], "messages": [25 - taken], "dead_messages": [0], "backpressure": [1]}
+        assert gauges() == {"up": [1], "messages": [25 - backlog], "dead_messages": [0], "backpressure": [1]}
         ok("resume", "--tenant", "default", "--reason", "done")
         until(lambda: len(attempts) >= 25)
     assert sorted(payload for _, payload in attempts) == list(range(25))
@@ -196,7 +196,7 @@ def test_a_long_pause_returns_prefetched_messages(source: Source, app: Redrive, 
     monkeypatch.setattr("redrive.bridge.consumer._DISCONNECT_S", 0.1)
     app.add_queues(source.create(max_backlog=5))
     attempts = record(app)
-    with working(app):
+    with running_worker(app):
         source.publish([0])
         until(lambda: attempts)
         ok("pause", "--handler", "ship", "--reason", "maintenance")
@@ -219,7 +219,7 @@ def test_a_failing_ledger_stops_receiving_and_acknowledging(source: Source, app:
 
     take = app.ledger.take_async
     monkeypatch.setattr(app.ledger, "take_async", fail)
-    with working(app):
+    with running_worker(app):
         until(lambda: len(commits) >= 3)
         assert (source.remaining(), source.client.xpending(source.queue, "redrive")["pending"]) == (20, 5)
         monkeypatch.setattr(app.ledger, "take_async", take)
@@ -248,7 +248,7 @@ def test_consuming_resumes_after_a_broker_restart_with_tickets(source: Source) -
         queues = source.create(url=server.url)
         with Redrive(queues=queues, mechanism=source.url) as app:
             attempts = record(app)
-            with working(app):
+            with running_worker(app):
                 source.publish([1])
                 until(lambda: attempts)
                 server.restart()
@@ -262,9 +262,13 @@ def test_consuming_resumes_after_a_broker_restart_with_tickets(source: Source) -
 @pytest.mark.full
 def test_operators_see_each_state_of_a_queue(source: Source, app: Redrive) -> None:
     def checks(code: int) -> dict[str, str]:
-        ran = run("check", "-o", "json")
-        assert ran.code == code, ran.out
-        return {one["check"]: one["state"] for one in ran.json["checks"] if one["check"].startswith("queue")}
+        result = run("check", "-o", "json")
+        assert result.code == code, result.out
+        return {
+            finding["check"]: finding["state"]
+            for finding in result.json["checks"]
+            if finding["check"].startswith("queue")
+        }
 
     warnings = {"queue orders key": "warning"} if source.kind == "rabbitmq" else {}
     app.add_queues(source.configure())
@@ -283,20 +287,23 @@ def test_operators_see_each_state_of_a_queue(source: Source, app: Redrive) -> No
     app.run(burst=True)  # This worker does not have the handler.
     assert ok("why", "--handler", "ship", "-o", "json").json["code"] == "queue_no_worker"
     status = run("status", "--fail", "-o", "json")
-    assert (status.code, [(one["messages"], one["dead_messages"]) for one in status.json["queues"]]) == (5, [(3, 1)])
+    assert (status.code, [(queue["messages"], queue["dead_messages"]) for queue in status.json["queues"]]) == (
+        5,
+        [(3, 1)],
+    )
 
 
 @only("redis-stream")
 def test_the_console_shows_queues_to_users_of_all_tenants(source: Source, tmp_path: Path) -> None:
-    with night(tmp_path / "console.db") as here:
-        viewer = here.browser("ops", Role.VIEWER)
+    with console_rig(tmp_path / "console.db") as rig:
+        viewer = rig.browser("ops", Role.VIEWER)
         assert 'href="/queues"' not in viewer.get("/").text
-        here.app.add_queues(source.create())
+        rig.app.add_queues(source.create())
         source.publish(range(37))
         assert 'href="/queues"' in viewer.get("/").text
         page = viewer.get("/queues").text
         assert (">37<" in page, "no worker" in page, source.url in page) == (True, True, False)
-        assert here.browser("tenant", Role.VIEWER, ["acme"]).get("/queues").status_code == 403
+        assert rig.browser("tenant", Role.VIEWER, ["acme"]).get("/queues").status_code == 403
 
 
 @pytest.mark.full_except("rabbitmq")
@@ -304,14 +311,14 @@ def test_an_unresponsive_broker_is_reported_and_stops_no_other_job(source: Sourc
     start = {"rabbitmq": "amqp://user:hunter2@", "redis-stream": "redis://:hunter2@", "sqs": "http://"}[source.kind]
     with socket.create_server(("127.0.0.1", 0)) as silent:
         app.add_queues(source.configure(url=f"{start}127.0.0.1:{silent.getsockname()[1]}", timeout="200ms"))
-        check, why = run("check"), ok("why", "orders", "-o", "json")
-        assert (check.code, why.json["code"]) == (1, "queue_unavailable")
+        check, explanation = run("check"), ok("why", "orders", "-o", "json")
+        assert (check.code, explanation.json["code"]) == (1, "queue_unavailable")
         assert gauges() == {"up": [0], "messages": [], "dead_messages": [], "backpressure": []}
         attempts = record(app)
         app.enqueue("ship", 1, key=1)
-        with logged() as log, working(app):
+        with captured_log() as log, running_worker(app):
             until(lambda: attempts and "orders" in log.getvalue())
-    assert "hunter2" not in check.out + check.err + why.out + why.err + log.getvalue()
+    assert "hunter2" not in check.out + check.err + explanation.out + explanation.err + log.getvalue()
 
 
 def test_printed_definitions_match_the_queues_that_setup_creates(source: Source) -> None:
@@ -324,11 +331,14 @@ def test_printed_definitions_match_the_queues_that_setup_creates(source: Source)
     source.create()
     if source.kind == "rabbitmq":
         queues = json.loads(printed)["queues"]
-        assert [(one.pop("name"), one.pop("vhost")) for one in queues] == [(source.dead, "/"), (source.queue, "/")]
+        assert [(definition.pop("name"), definition.pop("vhost")) for definition in queues] == [
+            (source.dead, "/"),
+            (source.queue, "/"),
+        ]
         for name, options in zip((source.dead, source.queue), queues, strict=True):
             source.client.default_channel.queue_declare(name, **options)  # RabbitMQ refuses any difference.
         return
-    dead, queue = (one["Properties"] for one in json.loads(printed)["Resources"].values())
+    dead, queue = (resource["Properties"] for resource in json.loads(printed)["Resources"].values())
     assert source.attributes(dead["QueueName"])["MessageRetentionPeriod"] == str(dead["MessageRetentionPeriod"])
     policy = json.loads(source.attributes(queue["QueueName"])["RedrivePolicy"])
     assert int(policy["maxReceiveCount"]) == queue["RedrivePolicy"]["maxReceiveCount"]
@@ -352,7 +362,7 @@ def test_the_iam_policy_allows_every_request_of_a_worker(source: Source, app: Re
     app.run(burst=True)
     app.queue_status()
     assert len(requests) >= 6
-    assert requests <= {(action, one["Resource"]) for one in statements for action in one["Action"]}
+    assert requests <= {(action, statement["Resource"]) for statement in statements for action in statement["Action"]}
 
 
 @only("redis-stream")
@@ -362,4 +372,4 @@ def test_mistakes_in_names_and_options_are_reported(source: Source) -> None:
     assert run("queue", "setup", "orders", "--iam").code == 2
     Path("shipping.py").write_text(APP)
     checks = call("check", "--app", "shipping:app", "-o", "json", cwd=Path.cwd()).json["checks"]
-    assert [one["state"] for one in checks if one["check"] == "queue orders handler"] == ["warning"]
+    assert [finding["state"] for finding in checks if finding["check"] == "queue orders handler"] == ["warning"]

@@ -63,18 +63,18 @@ class Demo:
 @pytest.fixture(scope="module")
 def demo(tmp_path_factory: pytest.TempPathFactory) -> Demo:
     folder = tmp_path_factory.mktemp("demo") / "kept"
-    begun = time.monotonic()
-    done = run("--keep", folder)
-    return Demo(folder, done.stdout, done.stderr, done.returncode, time.monotonic() - begun)
+    started_at = time.monotonic()
+    result = run("--keep", folder)
+    return Demo(folder, result.stdout, result.stderr, result.returncode, time.monotonic() - started_at)
 
 
 @pytest.fixture
-def kept(demo: Demo, tmp_path: Path) -> Path:
+def demo_copy(demo: Demo, tmp_path: Path) -> Path:
     """A copy that a test may spoil."""
     return Path(shutil.copytree(demo.folder, tmp_path / "kept"))
 
 
-def found(output: str) -> dict[str, int]:
+def violation_counts(output: str) -> dict[str, int]:
     """The figures of the cross-check."""
     figures = {}
     for name in LINES:
@@ -91,15 +91,15 @@ def row(output: str, destination: str) -> list[int]:
 
 
 @pytest.mark.promise("demo", "demo-verify")
-def test_the_demo_ends_well_in_under_a_minute(demo: Demo) -> None:
+def test_demo_passes_in_under_a_minute(demo: Demo) -> None:
     assert (demo.status, demo.errors) == (0, ""), demo.output + demo.errors
     assert demo.took < 60
-    assert found(demo.output) == dict.fromkeys(LINES, 0)
+    assert violation_counts(demo.output) == dict.fromkeys(LINES, 0)
     assert "Every promise held." in demo.output
 
 
 @pytest.mark.promise("demo-shows")
-def test_the_table_by_destination_says_what_happened(demo: Demo) -> None:
+def test_destination_table_reports_consistent_counts(demo: Demo) -> None:
     accepted, delivered, dead, attempts, retryable, unknown, permanent, requests = row(demo.output, "orders")
     assert (accepted, delivered, dead, retryable, permanent) == (240, 240, 0, 0, 0)
     assert attempts == 240 + unknown
@@ -123,25 +123,25 @@ def test_the_table_by_destination_says_what_happened(demo: Demo) -> None:
 
 
 @pytest.mark.promise("demo-shows")
-def test_a_worker_was_killed_with_requests_in_flight_and_one_story_shows_it(demo: Demo) -> None:
+def test_output_shows_a_timeline_of_a_killed_attempt(demo: Demo) -> None:
     killed = re.search(r"Worker \d+ got SIGKILL after \d+ requests, with (\d+) attempts open", demo.output)
     assert killed
     assert int(killed[1]) > 0
-    story = demo.output[demo.output.index("from both sides") : demo.output.index("Dead letters")]
-    whose = re.findall(r"^ +\+\d+\.\d{3} +(ledger|receiver) ", story, re.MULTILINE)
-    assert {"ledger", "receiver"} == set(whose)
-    assert "ended unknown: worker_lost" in story
-    assert "ended delivered" in story
+    timeline = demo.output[demo.output.index("from both sides") : demo.output.index("Dead letters")]
+    sources = re.findall(r"^ +\+\d+\.\d{3} +(ledger|receiver) ", timeline, re.MULTILINE)
+    assert {"ledger", "receiver"} == set(sources)
+    assert "ended unknown: worker_lost" in timeline
+    assert "ended delivered" in timeline
 
 
 @pytest.mark.promise("demo-shows")
 def test_the_receiver_saw_each_kind_of_trouble(demo: Demo) -> None:
-    seen = requests(demo.folder)
-    assert {200, 400, 429, 503, "hang"} <= {request["answer"] for request in seen}
-    assert len(seen) == sum(row(demo.output, name)[-1] for name in ("orders", "flaky", "broken"))
+    received = requests(demo.folder)
+    assert {200, 400, 429, 503, "hang"} <= {request["answer"] for request in received}
+    assert len(received) == sum(row(demo.output, name)[-1] for name in ("orders", "flaky", "broken"))
 
 
-def test_it_reads_well_without_a_terminal(demo: Demo) -> None:
+def test_piped_output_has_no_colour_and_fits_100_columns(demo: Demo) -> None:
     assert "\x1b" not in demo.output
     # What is to be copied is never broken into two lines.
     lines = [line for line in demo.output.splitlines() if str(demo.folder) not in line]
@@ -149,7 +149,7 @@ def test_it_reads_well_without_a_terminal(demo: Demo) -> None:
 
 
 @pytest.mark.parametrize(("no_color", "coloured"), [("1", False), ("", True)])
-def test_colour_is_for_terminals_that_want_it(demo: Demo, no_color: str, coloured: bool) -> None:
+def test_terminal_colour_respects_no_color(demo: Demo, no_color: str, coloured: bool) -> None:
     environ = os.environ | {"NO_COLOR": no_color, "TERM": "xterm-256color"}
     output = on_a_terminal([sys.executable, str(DEMO), "--check", str(demo.folder)], environ)
     assert "Every promise held." in output
@@ -157,14 +157,14 @@ def test_colour_is_for_terminals_that_want_it(demo: Demo, no_color: str, coloure
 
 
 def on_a_terminal(command: list[str], environ: dict[str, str]) -> str:
-    ours, theirs = pty.openpty()
+    main_fd, child_fd = pty.openpty()
     output = b""
     try:
-        process = subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs, env=environ)
-        os.close(theirs)
+        process = subprocess.Popen(command, stdin=child_fd, stdout=child_fd, stderr=child_fd, env=environ)
+        os.close(child_fd)
         while True:
             try:
-                data = os.read(ours, 65536)
+                data = os.read(main_fd, 65536)
             except OSError:  # Linux: the other side is closed
                 break
             if not data:
@@ -172,21 +172,21 @@ def on_a_terminal(command: list[str], environ: dict[str, str]) -> str:
             output += data
         assert process.wait(60) == 0, output.decode()
     finally:
-        os.close(ours)
+        os.close(main_fd)
     return output.decode()
 
 
-def test_it_keeps_nothing_unless_told_and_overwrites_nothing(demo: Demo) -> None:
+def test_keep_refuses_a_non_empty_directory(demo: Demo) -> None:
     before = sorted(path.name for path in demo.folder.iterdir())
-    done = run("--keep", demo.folder)
-    assert done.returncode == 2
-    assert "is not empty" in done.stderr
+    result = run("--keep", demo.folder)
+    assert result.returncode == 2
+    assert "is not empty" in result.stderr
     assert sorted(path.name for path in demo.folder.iterdir()) == before
 
 
 def test_a_folder_without_a_ledger_is_not_checked(tmp_path: Path) -> None:
-    done = run("--check", tmp_path)
-    assert done.returncode == 2
+    result = run("--check", tmp_path)
+    assert result.returncode == 2
     assert not list(tmp_path.iterdir())
 
 
@@ -197,44 +197,44 @@ def requests(folder: Path) -> list[dict[str, Any]]:
 Requests = list[dict[str, Any]]
 
 
-def plain(seen: Requests) -> dict[str, Any]:
+def single_success(log: Requests) -> dict[str, Any]:
     """The only request of a delivery, answered 200."""
     return next(
         request
-        for request in seen
-        if request["answer"] == 200 and sum(other["delivery"] == request["delivery"] for other in seen) == 1
+        for request in log
+        if request["answer"] == 200 and sum(candidate["delivery"] == request["delivery"] for candidate in log) == 1
     )
 
 
-def lose_a_success(seen: Requests) -> None:
-    seen.remove(plain(seen))
+def lose_a_success(log: Requests) -> None:
+    log.remove(single_success(log))
 
 
-def deliver_twice(seen: Requests) -> None:
-    request = plain(seen)
-    seen.append({**request, "at_us": request["at_us"] + 1000, "n": 2})
+def deliver_twice(log: Requests) -> None:
+    request = single_success(log)
+    log.append({**request, "at_us": request["at_us"] + 1000, "n": 2})
 
 
-def come_before_the_reservation(seen: Requests) -> None:
-    plain(seen)["at_us"] -= 60_000_000
+def come_before_the_reservation(log: Requests) -> None:
+    single_success(log)["at_us"] -= 60_000_000
 
 
-def invent_an_attempt(seen: Requests) -> None:
-    request = plain(seen)
-    other = next(item for item in seen if item["delivery"] != request["delivery"])
-    seen.append({**request, "attempt": "0.2", "attempt_id": other["attempt_id"], "answer": 503, "effect": False})
+def invent_an_attempt(log: Requests) -> None:
+    request = single_success(log)
+    unrelated = next(item for item in log if item["delivery"] != request["delivery"])
+    log.append({**request, "attempt": "0.2", "attempt_id": unrelated["attempt_id"], "answer": 503, "effect": False})
 
 
-def alter_a_body(seen: Requests) -> None:
-    plain(seen)["body_sha256"] = "0" * 64
+def alter_a_body(log: Requests) -> None:
+    single_success(log)["body_sha256"] = "0" * 64
 
 
-def spoil_a_signature(seen: Requests) -> None:
-    plain(seen)["signature"] = "bad"
+def spoil_a_signature(log: Requests) -> None:
+    single_success(log)["signature"] = "bad"
 
 
-def meet_a_stranger(seen: Requests) -> None:
-    seen.append({**plain(seen), "delivery": "dlv_" + "0" * 26})
+def meet_a_stranger(log: Requests) -> None:
+    log.append({**single_success(log), "delivery": "dlv_" + "0" * 26})
 
 
 @pytest.mark.promise("demo")
@@ -251,34 +251,36 @@ def meet_a_stranger(seen: Requests) -> None:
     ],
     ids=lambda value: value.__name__ if callable(value) else "",
 )
-def test_a_tampered_receiver_log_fails_the_check(kept: Path, tamper: Callable[[Requests], None], line: str) -> None:
-    seen = requests(kept)
-    tamper(seen)
-    (kept / "receiver.jsonl").write_text("".join(json.dumps(request) + "\n" for request in seen))
-    done = run("--check", kept)
-    assert done.returncode == 1, done.stdout + done.stderr
-    assert found(done.stdout)[line] > 0
-    assert "A promise was broken." in done.stdout
+def test_a_tampered_receiver_log_fails_the_check(
+    demo_copy: Path, tamper: Callable[[Requests], None], line: str
+) -> None:
+    log = requests(demo_copy)
+    tamper(log)
+    (demo_copy / "receiver.jsonl").write_text("".join(json.dumps(request) + "\n" for request in log))
+    result = run("--check", demo_copy)
+    assert result.returncode == 1, result.stdout + result.stderr
+    assert violation_counts(result.stdout)[line] > 0
+    assert "A promise was broken." in result.stdout
 
 
 @pytest.mark.promise("demo")
-def test_a_delivery_that_was_acknowledged_and_is_not_there_fails_the_check(kept: Path) -> None:
+def test_acknowledged_but_missing_delivery_fails_the_check(demo_copy: Path) -> None:
     line = {"kind": "acknowledged", "deliveries": ["dlv_" + "0" * 26], "event": None, "body_sha256": None}
-    with (kept / "producer.jsonl").open("a") as log:
+    with (demo_copy / "producer.jsonl").open("a") as log:
         log.write(json.dumps(line) + "\n")
-    done = run("--check", kept)
-    assert done.returncode == 1
-    assert found(done.stdout)["lost"] > 0
+    result = run("--check", demo_copy)
+    assert result.returncode == 1
+    assert violation_counts(result.stdout)["lost"] > 0
 
 
 @pytest.mark.promise("demo")
-def test_the_untouched_copy_passes_the_check(kept: Path) -> None:
-    done = run("--check", kept)
-    assert done.returncode == 0, done.stdout + done.stderr
+def test_the_untouched_copy_passes_the_check(demo_copy: Path) -> None:
+    result = run("--check", demo_copy)
+    assert result.returncode == 0, result.stdout + result.stderr
 
 
 @pytest.fixture(autouse=True)
 def _nothing_is_left_running(demo: Demo) -> Iterator[None]:
     yield
-    left = [line for line in command_lines() if str(demo.folder) in line]
-    assert left == []
+    leftovers = [line for line in command_lines() if str(demo.folder) in line]
+    assert leftovers == []

@@ -42,14 +42,14 @@ def commands() -> dict[str, list[str]]:
 
 
 @pytest.mark.promise("deploy-examples")
-@pytest.mark.parametrize("where", ["systemd", "docker", "kubernetes"])
-def test_the_worker_works_and_drains(where: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("platform", ["systemd", "docker", "kubernetes"])
+def test_example_command_runs_a_job_and_drains_on_sigterm(platform: str, tmp_path: Path) -> None:
     (tmp_path / "shop.py").write_text(SHOP)
     with Redrive(f"sqlite:///{tmp_path}/redrive.db") as app:
         app.init()
         app.handler("touch")(lambda ctx, name: None)
         app.enqueue("touch", "done", key=1)
-    program, *arguments = commands()[where]
+    program, *arguments = commands()[platform]
     assert program == "redrive"
     env = environment(REDRIVE_APP="shop:jobs")
     worker = python.Popen([sys.executable, "-m", "redrive", *arguments], cwd=tmp_path, env=env)
@@ -67,11 +67,11 @@ def test_the_worker_works_and_drains(where: str, tmp_path: Path) -> None:
 @pytest.mark.promise("deploy-examples")
 def test_every_file_leaves_time_for_the_drain() -> None:
     text = {name: (DEPLOY / name).read_text() for name in ("redrive-worker.service", "Dockerfile", "kubernetes.yaml")}
-    found = {
+    timeout_patterns = {
         "redrive-worker.service": r"TimeoutStopSec=(\d+)",
         "Dockerfile": r"--stop-timeout (\d+)",
         "kubernetes.yaml": r"terminationGracePeriodSeconds: (\d+)",
     }
-    for name, pattern in found.items():
+    for name, pattern in timeout_patterns.items():
         ((allowed,), (drain,)) = re.findall(pattern, text[name]), re.findall(r"drain\W+(\d+)s", text[name])
         assert int(allowed) > int(drain)

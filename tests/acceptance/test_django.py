@@ -134,13 +134,15 @@ def test_worker_processes_discover_tasks_and_select_queues(project: Project, dja
 @pytest.mark.parametrize("host", ["db.test", "/run/postgresql", "::1"], ids=["name", "socket", "ipv6"])
 @pytest.mark.full_except("socket")
 def test_connection_settings_reach_libpq_unchanged(on_sqlite: Project, host: str) -> None:
-    given = {"NAME": "a/b c", "USER": "shop@eu", "PASSWORD": "p@ss/#?%+ &=", "HOST": host, "PORT": "6432"}
+    connection_settings = {"NAME": "a/b c", "USER": "shop@eu", "PASSWORD": "p@ss/#?%+ &=", "HOST": host, "PORT": "6432"}
     options = {"sslmode": "require", "assume_role": "shop owner", "isolation_level": 2, "prepare_threshold": 5}
-    on_sqlite.database = {"ENGINE": "django.db.backends.postgresql", **given, "OPTIONS": options}
+    on_sqlite.database = {"ENGINE": "django.db.backends.postgresql", **connection_settings, "OPTIONS": options}
     on_sqlite.settings = {"LEDGER_PARAMETERS": {"schema": "jobs"}}
     url = PostgresUrl.parse(on_sqlite.shell("from redrive.contrib.django import app; print(app.url)"))
     parts = conninfo_to_dict(url.conninfo)
-    assert [parts[name] for name in ("dbname", "user", "password", "host", "port")] == list(given.values())
+    assert [parts[name] for name in ("dbname", "user", "password", "host", "port")] == list(
+        connection_settings.values()
+    )
     assert (parts["sslmode"], parts["options"].strip(), url.schema) == ("require", r"-c role=shop\ owner", "jobs")
     assert "password" not in url.where
 
@@ -158,7 +160,7 @@ def test_configuration_errors_name_the_setting(on_sqlite: Project) -> None:
 
 
 @pytest.mark.full
-def test_the_guide(tmp_path: Path, django6: str) -> None:
+def test_django_guide_examples_work(tmp_path: Path, django6: str) -> None:
     shutil.copytree(ROOT / "examples/django", tmp_path, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.db*"))
     (tmp_path / "shop/tasks.py").unlink()
     for code in examples("django"):  # each starts with a comment that names its file

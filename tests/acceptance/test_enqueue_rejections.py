@@ -8,26 +8,26 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.acceptance.engine_support import FAST, make
+from tests.acceptance.engine_support import FAST, make_app
 
 from redrive import Conflict, Context, InvalidInput, Redrive
 from redrive.errors import LedgerBusy, PayloadInvalid, PayloadTooLarge
 from redrive.webhooks.publish import Event
 
 
-async def nothing(context: Context, payload: Any) -> None:
+async def noop_handler(context: Context, payload: Any) -> None:
     pass
 
 
-def counting(folder: Path, **options: Any) -> Redrive:
-    app = make(folder, **options)
-    app.handler("job", policy=FAST)(nothing)
+def make_job_app(folder: Path, **options: Any) -> Redrive:
+    app = make_app(folder, **options)
+    app.handler("job", policy=FAST)(noop_handler)
     return app
 
 
 @pytest.mark.promise("ledger-rejected-counted")
 def test_refused_enqueues_are_counted_on_the_ledger_by_reason(tmp_path: Path) -> None:
-    with counting(tmp_path, max_payload_bytes=100) as app:
+    with make_job_app(tmp_path, max_payload_bytes=100) as app:
         for _ in range(2):
             with pytest.raises(PayloadInvalid):
                 app.enqueue("job", math.inf, key=1)
@@ -43,13 +43,13 @@ def test_refused_enqueues_are_counted_on_the_ledger_by_reason(tmp_path: Path) ->
         }
         with pytest.raises(InvalidInput):
             app.publish("not a type", {}, event_id=1)
-    with counting(tmp_path) as again:  # closing wrote what was left
-        assert again.operations.status().rejections["invalid_input"] == 1
+    with make_job_app(tmp_path) as reopened:  # closing wrote what was left
+        assert reopened.operations.status().rejections["invalid_input"] == 1
 
 
 @pytest.mark.promise("ledger-rejected-counted")
 def test_refused_publishes_are_counted_with_the_next_write_of_either_kind(tmp_path: Path) -> None:
-    with counting(tmp_path) as app:
+    with make_job_app(tmp_path) as app:
         for _ in range(3):
             with pytest.raises(InvalidInput):
                 app.publish("not a type", {}, event_id=1)
@@ -62,7 +62,7 @@ def test_refused_publishes_are_counted_with_the_next_write_of_either_kind(tmp_pa
         app.enqueue("job", key=1)
         assert app.operations.status().rejections == {"invalid_input": 4, "payload_invalid": 1}
 
-        async def again() -> None:
+        async def refuse_async() -> None:
             with pytest.raises(InvalidInput):
                 await app.publish_async("not a type", {}, event_id=3)
             await app.publish_many_async([Event("a.b", {}, 3)])
@@ -70,7 +70,7 @@ def test_refused_publishes_are_counted_with_the_next_write_of_either_kind(tmp_pa
                 await app.enqueue_async("job", math.nan, key=3)
             await app.enqueue_async("job", key=3)
 
-        asyncio.run(again())
+        asyncio.run(refuse_async())
         assert app.operations.status().rejections == {"invalid_input": 5, "payload_invalid": 2}
 
 
@@ -79,7 +79,7 @@ def test_refused_publishes_are_counted_with_the_next_write_of_either_kind(tmp_pa
 def test_a_count_whose_transaction_failed_is_written_by_a_later_one(
     tmp_path: Path, call: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with counting(tmp_path) as app:
+    with make_job_app(tmp_path) as app:
 
         def write(key: int) -> None:
             if call == "enqueue":
@@ -87,7 +87,7 @@ def test_a_count_whose_transaction_failed_is_written_by_a_later_one(
             else:
                 app.publish("a.b", {}, event_id=key)
 
-        def fail(*arguments: Any, **more: Any) -> Any:
+        def fail(*arguments: Any, **kwargs: Any) -> Any:
             raise LedgerBusy("the ledger is busy")
 
         with pytest.raises(InvalidInput):
@@ -104,8 +104,8 @@ def test_a_count_whose_transaction_failed_is_written_by_a_later_one(
         assert app.operations.status().rejections == {"invalid_input": 1}
 
 
-def test_a_conflict_still_counts_what_was_refused_before_it(tmp_path: Path) -> None:
-    with counting(tmp_path) as app:
+def test_conflicting_write_still_records_earlier_rejections(tmp_path: Path) -> None:
+    with make_job_app(tmp_path) as app:
         app.enqueue("job", 1, key=1)
         app.publish("a.b", {"n": 1}, event_id=1)
         for conflicting in (

@@ -20,13 +20,13 @@ from sqlalchemy.orm import Session
 from tests.acceptance.engine_support import (
     assert_verified,
     drain,
-    make,
+    make_app,
     query,
     rig,
-    seen,
+    running_worker,
     settings,
+    show_delivery,
     until,
-    working,
 )
 from tests.acceptance.postgres_callers import django_connection
 from tests.services import python
@@ -39,31 +39,31 @@ SYNC = ["sqlite3", "sqlite3 BEGIN", "Connection", "Session", "Django"]
 ASYNC = ["AsyncConnection", "AsyncSession"]
 
 
-async def nothing(context: Context, payload: Any) -> None:
+async def noop_handler(context: Context, payload: Any) -> None:
     pass
 
 
 @contextlib.contextmanager
-def prepared(folder: Path) -> Iterator[Redrive]:
-    with make(folder) as app:
-        app.handler("job")(nothing)
+def prepared_app(folder: Path) -> Iterator[Redrive]:
+    with make_app(folder) as app:
+        app.handler("job")(noop_handler)
         with contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
             conn.execute("CREATE TABLE mine (n INTEGER)")
         yield app
 
 
 @contextlib.contextmanager
-def connection(path: Path, way: str) -> Iterator[tuple[Any, Callable[[], Any], Callable[[], Any]]]:
+def connection(path: Path, kind: str) -> Iterator[tuple[Any, Callable[[], Any], Callable[[], Any]]]:
     """A connection with an open transaction, in which ``mine`` has got a row; its commit and its rollback."""
-    if way.startswith("sqlite3"):
-        level: Any = None if way.endswith("BEGIN") else "DEFERRED"
+    if kind.startswith("sqlite3"):
+        level: Any = None if kind.endswith("BEGIN") else "DEFERRED"
         with contextlib.closing(sqlite3.connect(path, isolation_level=level)) as conn:
             if level is None:
                 conn.execute("BEGIN IMMEDIATE")
             conn.execute("INSERT INTO mine VALUES (1)")
             yield conn, lambda: conn.execute("COMMIT"), lambda: conn.execute("ROLLBACK")
         return
-    if way == "Django":
+    if kind == "Django":
         from django.db import transaction
 
         with django_connection(f"sqlite:///{path}") as conn, contextlib.ExitStack() as stack:
@@ -78,19 +78,19 @@ def connection(path: Path, way: str) -> Iterator[tuple[Any, Callable[[], Any], C
         return
     engine = sa.create_engine(f"sqlite:///{path}")
     try:
-        with Session(engine) if way == "Session" else engine.connect() as made:
-            made.execute(sa.text("INSERT INTO mine VALUES (1)"))
-            yield made, made.commit, made.rollback
+        with Session(engine) if kind == "Session" else engine.connect() as sa_conn:
+            sa_conn.execute(sa.text("INSERT INTO mine VALUES (1)"))
+            yield sa_conn, sa_conn.commit, sa_conn.rollback
     finally:
         engine.dispose()
 
 
 @pytest.mark.promise("job-enqueue-sqlite3", "job-enqueue-sqlalchemy", "job-enqueue-django")
-@pytest.mark.parametrize("way", SYNC)
+@pytest.mark.parametrize("kind", SYNC)
 @pytest.mark.full_except("sqlite3")
-def test_work_becomes_visible_with_the_callers_transaction(tmp_path: Path, way: str) -> None:
-    with prepared(tmp_path) as app:
-        with connection(app.ledger.path, way) as (conn, commit, _):
+def test_work_becomes_visible_with_the_callers_transaction(tmp_path: Path, kind: str) -> None:
+    with prepared_app(tmp_path) as app:
+        with connection(app.ledger.path, kind) as (conn, commit, _):
             job = app.enqueue("job", {"n": 1}, key=1, connection=conn)
             assert job.created
             assert query(app, "SELECT count(*) FROM delivery") == [(0,)]
@@ -99,16 +99,16 @@ def test_work_becomes_visible_with_the_callers_transaction(tmp_path: Path, way: 
         assert query(app, "SELECT n FROM mine") == [(1,)]
         assert query(app, "SELECT path FROM repeat") == [("connection",)]
         drain(app)
-        assert seen(app, job.delivery_id).disposition == "delivered"
+        assert show_delivery(app, job.delivery_id).disposition == "delivered"
         assert_verified(app)
 
 
 @pytest.mark.promise("job-enqueue-sqlite3", "job-enqueue-sqlalchemy", "job-enqueue-django")
-@pytest.mark.parametrize("way", SYNC)
+@pytest.mark.parametrize("kind", SYNC)
 @pytest.mark.full_except("sqlite3")
-def test_work_is_rolled_back_with_the_callers_transaction(tmp_path: Path, way: str) -> None:
-    with prepared(tmp_path) as app:
-        with connection(app.ledger.path, way) as (conn, _, rollback):
+def test_work_is_rolled_back_with_the_callers_transaction(tmp_path: Path, kind: str) -> None:
+    with prepared_app(tmp_path) as app:
+        with connection(app.ledger.path, kind) as (conn, _, rollback):
             app.enqueue("job", {"n": 1}, key=1, connection=conn)
             rollback()
         assert query(app, "SELECT count(*) FROM mine") == [(0,)]
@@ -119,12 +119,12 @@ def test_work_is_rolled_back_with_the_callers_transaction(tmp_path: Path, way: s
 
 
 @pytest.mark.promise("job-enqueue-sqlite3", "job-enqueue-sqlalchemy", "job-enqueue-django")
-@pytest.mark.parametrize("way", SYNC)
+@pytest.mark.parametrize("kind", SYNC)
 @pytest.mark.full_except("sqlite3")
-def test_a_conflict_leaves_the_callers_transaction_usable(tmp_path: Path, way: str) -> None:
-    with prepared(tmp_path) as app:
+def test_a_conflict_leaves_the_callers_transaction_usable(tmp_path: Path, kind: str) -> None:
+    with prepared_app(tmp_path) as app:
         app.enqueue("job", {"n": 1}, key=1)
-        with connection(app.ledger.path, way) as (conn, commit, _):
+        with connection(app.ledger.path, kind) as (conn, commit, _):
             with pytest.raises(Conflict):
                 app.enqueue_many([JobSpec("job", 0, "new"), JobSpec("job", {"n": 2}, 1)], connection=conn)
             app.enqueue("job", 0, key="after", connection=conn)
@@ -136,24 +136,24 @@ def test_a_conflict_leaves_the_callers_transaction_usable(tmp_path: Path, way: s
 
 
 @pytest.mark.promise("job-enqueue-sqlalchemy-async")
-@pytest.mark.parametrize("way", ASYNC)
+@pytest.mark.parametrize("kind", ASYNC)
 @pytest.mark.parametrize("end", ["commit", "rollback"])
 @pytest.mark.full_except("commit-AsyncSession")
-def test_async_connections_and_sessions(tmp_path: Path, way: str, end: str) -> None:
+def test_async_connections_and_sessions(tmp_path: Path, kind: str, end: str) -> None:
     async def main(app: Redrive) -> None:
         engine = create_async_engine(f"sqlite+aiosqlite:///{app.ledger.path}")
         try:
-            async with AsyncSession(engine) if way == "AsyncSession" else engine.connect() as conn:
+            async with AsyncSession(engine) if kind == "AsyncSession" else engine.connect() as conn:
                 await conn.execute(sa.text("INSERT INTO mine VALUES (1)"))
-                made = await app.enqueue_async("job", {"n": 1}, key=1, connection=conn)
-                assert made.created
+                job = await app.enqueue_async("job", {"n": 1}, key=1, connection=conn)
+                assert job.created
                 await app.publish_async("order.paid", {}, event_id=1, connection=conn)
                 assert query(app, "SELECT count(*) FROM delivery") == [(0,)]
                 await getattr(conn, end)()
         finally:
             await engine.dispose()
 
-    with prepared(tmp_path) as app:
+    with prepared_app(tmp_path) as app:
         asyncio.run(main(app))
         expected = [(int(end == "commit"),)]
         for table in ("mine", "delivery", "event"):
@@ -171,32 +171,32 @@ def test_publish_inside_the_callers_transaction(tmp_path: Path) -> None:
             conn.rollback()
             drain(app)
             assert receiver.got == []
-            made = app.publish("order.paid", {"n": 2}, event_id=1, connection=conn)
-            assert (made.created, len(made.deliveries)) == (True, 1)
+            publication = app.publish("order.paid", {"n": 2}, event_id=1, connection=conn)
+            assert (publication.created, len(publication.deliveries)) == (True, 1)
             conn.commit()
         drain(app)
-        assert [got.body for got in receiver.got] == [b'{"n":2}']
+        assert [request.body for request in receiver.got] == [b'{"n":2}']
         assert_verified(app)
 
 
 @pytest.mark.promise("worker-pickup")
 def test_a_waiting_worker_notices_what_a_callers_transaction_committed(tmp_path: Path) -> None:
-    with prepared(tmp_path) as app:
+    with prepared_app(tmp_path) as app:
 
         async def main() -> None:
-            async with working(app):
+            async with running_worker(app):
                 await asyncio.sleep(0.1)
                 with connection(app.ledger.path, "sqlite3") as (conn, commit, _):
                     job = app.enqueue("job", key=1, connection=conn)
                     commit()
-                await until(lambda: seen(app, job.delivery_id).disposition == "delivered")
+                await until(lambda: show_delivery(app, job.delivery_id).disposition == "delivered")
 
         asyncio.run(main())
 
 
 @pytest.mark.promise("ledger-rejected-counted")
 def test_refused_enqueues_stay_counted_when_the_callers_transaction_is_rolled_back(tmp_path: Path) -> None:
-    with prepared(tmp_path) as app:
+    with prepared_app(tmp_path) as app:
         with connection(app.ledger.path, "sqlite3") as (conn, _, rollback):
             with pytest.raises(InvalidInput):
                 app.enqueue("job", key=None, connection=conn)
@@ -211,7 +211,7 @@ def test_refused_enqueues_stay_counted_when_the_callers_transaction_is_rolled_ba
 
 @pytest.mark.promise("ledger-refuses-foreign")
 def test_another_database_is_refused(tmp_path: Path) -> None:
-    with prepared(tmp_path) as app:
+    with prepared_app(tmp_path) as app:
         for target in (":memory:", str(tmp_path / "other.db")):
             with contextlib.closing(sqlite3.connect(target)) as conn:
                 conn.execute("CREATE TABLE mine (n)")
@@ -223,7 +223,7 @@ def test_another_database_is_refused(tmp_path: Path) -> None:
 
 
 def test_the_same_file_by_another_name_is_the_ledger(tmp_path: Path) -> None:
-    with prepared(tmp_path) as app:
+    with prepared_app(tmp_path) as app:
         link = tmp_path / "link.db"
         link.symlink_to(app.ledger.path)
         with contextlib.closing(sqlite3.connect(f"{tmp_path}/./link.db")) as conn:
@@ -234,7 +234,7 @@ def test_the_same_file_by_another_name_is_the_ledger(tmp_path: Path) -> None:
 
 @pytest.mark.promise("ledger-environment")
 def test_a_ledger_of_another_environment_is_refused(tmp_path: Path) -> None:
-    with prepared(tmp_path) as app, contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
+    with prepared_app(tmp_path) as app, contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
         conn.execute("UPDATE ledger SET environment = 'other'")
         with pytest.raises(EnvironmentMismatch):
             app.enqueue("job", key=1, connection=conn)
@@ -243,14 +243,14 @@ def test_a_ledger_of_another_environment_is_refused(tmp_path: Path) -> None:
 
 @pytest.mark.promise("job-enqueue-sqlite3", "job-enqueue-sqlalchemy", "job-enqueue-django")
 def test_autocommit_is_refused(tmp_path: Path) -> None:
-    with prepared(tmp_path) as app:
+    with prepared_app(tmp_path) as app:
         with contextlib.closing(sqlite3.connect(app.ledger.path, isolation_level=None)) as conn:
             with pytest.raises(InvalidInput) as caught:
                 app.enqueue("job", key=1, connection=conn)
             assert caught.value.param == "connection"
         engine = sa.create_engine(f"sqlite:///{app.ledger.path}", isolation_level="AUTOCOMMIT")
-        with engine.connect() as made, pytest.raises(InvalidInput) as caught:
-            app.enqueue("job", key=1, connection=made)
+        with engine.connect() as sa_conn, pytest.raises(InvalidInput) as caught:
+            app.enqueue("job", key=1, connection=sa_conn)
         engine.dispose()
         assert caught.value.param == "connection"
         assert query(app, "SELECT count(*) FROM identity") == [(0,)]
@@ -272,32 +272,34 @@ def test_an_async_connection_needs_the_async_method(tmp_path: Path) -> None:
         with contextlib.closing(sqlite3.connect(app.ledger.path)) as sync, pytest.raises(InvalidInput):
             await app.enqueue_async("job", key=1, connection=sync)
 
-    with prepared(tmp_path) as app:
+    with prepared_app(tmp_path) as app:
         asyncio.run(main(app))
 
 
 @pytest.mark.promise("job-enqueue-django")
 def test_django_needs_a_transaction_on_the_ledgers_file(tmp_path: Path) -> None:
-    async def waits(app: Redrive, conn: Any) -> None:
+    async def enqueue_async(app: Redrive, conn: Any) -> None:
         await app.enqueue_async("job", key=1, connection=conn)
 
-    with prepared(tmp_path) as app, django_connection(f"sqlite:///{app.ledger.path}") as conn:
+    with prepared_app(tmp_path) as app, django_connection(f"sqlite:///{app.ledger.path}") as conn:
         with pytest.raises(InvalidInput, match="autocommit") as caught:
             app.enqueue("job", key=1, connection=conn)
         assert "transaction.atomic()" in str(caught.value.hint)
         with pytest.raises(InvalidInput, match="not an async connection"):
-            asyncio.run(waits(app, conn))
-        with django_connection(f"sqlite:///{tmp_path / 'other.db'}") as other, pytest.raises(InvalidInput):
-            app.enqueue("job", key=1, connection=other)
+            asyncio.run(enqueue_async(app, conn))
+        with django_connection(f"sqlite:///{tmp_path / 'other.db'}") as other_conn, pytest.raises(InvalidInput):
+            app.enqueue("job", key=1, connection=other_conn)
 
 
-@pytest.mark.parametrize("what", ["engine", "text", "cursor", "object"])
-def test_what_is_no_connection_is_refused(tmp_path: Path, what: str) -> None:
-    with prepared(tmp_path) as app, contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
+@pytest.mark.parametrize("kind", ["engine", "text", "cursor", "object"])
+def test_non_connection_objects_are_rejected(tmp_path: Path, kind: str) -> None:
+    with prepared_app(tmp_path) as app, contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
         engine = sa.create_engine(f"sqlite:///{app.ledger.path}")
-        given: Any = {"engine": engine, "text": "sqlite://", "cursor": conn.cursor(), "object": object()}[what]
+        not_a_connection: Any = {"engine": engine, "text": "sqlite://", "cursor": conn.cursor(), "object": object()}[
+            kind
+        ]
         with pytest.raises(InvalidInput) as caught:
-            app.enqueue("job", key=1, connection=given)
+            app.enqueue("job", key=1, connection=not_a_connection)
         assert caught.value.param == "connection"
         engine.dispose()
 
@@ -307,7 +309,7 @@ def test_a_subclass_of_a_session_is_a_session(tmp_path: Path) -> None:
     class Ours(Session):
         pass
 
-    with prepared(tmp_path) as app:
+    with prepared_app(tmp_path) as app:
         engine = sa.create_engine(f"sqlite:///{app.ledger.path}")
         with Ours(engine) as session:
             app.enqueue("job", key=1, connection=session)
@@ -319,24 +321,24 @@ def test_a_subclass_of_a_session_is_a_session(tmp_path: Path) -> None:
 @pytest.mark.promise("job-enqueue-sqlite3")
 @pytest.mark.parametrize("factory", [sqlite3.Row, lambda cursor, row: {"row": row}], ids=["Row", "dict"])
 def test_a_row_factory_of_the_callers_own_does_not_matter(tmp_path: Path, factory: Any) -> None:
-    with prepared(tmp_path) as app, contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
+    with prepared_app(tmp_path) as app, contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
         conn.row_factory = factory
         first = app.enqueue("job", {"n": 1}, key=1, connection=conn)
         assert not app.enqueue("job", {"n": 1}, key=1, connection=conn).created
         conn.commit()
         assert conn.row_factory is factory
-        assert seen(app, first.delivery_id).disposition == "waiting"
+        assert show_delivery(app, first.delivery_id).disposition == "waiting"
 
 
 @pytest.mark.promise("ledger-locked")
-@pytest.mark.parametrize("way", ["sqlite3", "Connection"])
-def test_a_locked_ledger_is_busy_and_not_a_drivers_error(tmp_path: Path, way: str) -> None:
-    with prepared(tmp_path) as app, contextlib.closing(sqlite3.connect(app.ledger.path)) as holder:
+@pytest.mark.parametrize("kind", ["sqlite3", "Connection"])
+def test_a_locked_ledger_is_busy_and_not_a_drivers_error(tmp_path: Path, kind: str) -> None:
+    with prepared_app(tmp_path) as app, contextlib.closing(sqlite3.connect(app.ledger.path)) as holder:
         with contextlib.closing(sqlite3.connect(app.ledger.path, timeout=0)) as conn:
             engine = sa.create_engine(f"sqlite:///{app.ledger.path}", connect_args={"timeout": 0})
             holder.execute("INSERT INTO mine VALUES (1)")
-            with engine.connect() as made, pytest.raises(LedgerBusy):
-                app.enqueue("job", key=1, connection=conn if way == "sqlite3" else made)
+            with engine.connect() as sa_conn, pytest.raises(LedgerBusy):
+                app.enqueue("job", key=1, connection=conn if kind == "sqlite3" else sa_conn)
             engine.dispose()
         holder.rollback()
 
@@ -351,10 +353,10 @@ def test_fifty_tasks_enqueue_the_same_and_different_work(tmp_path: Path) -> None
             *(app.enqueue_async("job", {"n": n}, key=("own", n)) for n in range(50)),
         )
 
-    with prepared(tmp_path) as app:
-        made = asyncio.run(main(app))
-        assert sum(job.created for job in made) == 60
-        assert len({job.delivery_id for job in made}) == 60
+    with prepared_app(tmp_path) as app:
+        jobs = asyncio.run(main(app))
+        assert sum(job.created for job in jobs) == 60
+        assert len({job.delivery_id for job in jobs}) == 60
         assert query(app, "SELECT count(*) FROM delivery") == [(60,)]
         assert query(app, "SELECT sum(duplicates) FROM repeat_count") == [(40,)]
         drain(app)
@@ -363,10 +365,10 @@ def test_fifty_tasks_enqueue_the_same_and_different_work(tmp_path: Path) -> None
 
 @pytest.mark.promise("identity-concurrent-one-delivery")
 def test_threads_enqueue_the_same_work_once(tmp_path: Path) -> None:
-    with prepared(tmp_path) as app, ThreadPoolExecutor(8) as threads:
-        made = list(threads.map(lambda n: app.enqueue("job", {"n": 1}, key="one"), range(64)))
-        assert sum(job.created for job in made) == 1
-        assert len({job.delivery_id for job in made}) == 1
+    with prepared_app(tmp_path) as app, ThreadPoolExecutor(8) as threads:
+        jobs = list(threads.map(lambda n: app.enqueue("job", {"n": 1}, key="one"), range(64)))
+        assert sum(job.created for job in jobs) == 1
+        assert len({job.delivery_id for job in jobs}) == 1
 
 
 CHILD = """
@@ -384,7 +386,7 @@ app.close()
 
 @pytest.mark.promise("identity-concurrent-one-delivery")
 def test_processes_that_enqueue_the_same_work_at_the_same_moment_make_one_delivery_each(tmp_path: Path) -> None:
-    with prepared(tmp_path) as app:
+    with prepared_app(tmp_path) as app:
         command = [sys.executable, "-c", CHILD, app.url]
         environ = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
         children = [

@@ -20,9 +20,9 @@ COMMANDS = {
 @pytest.mark.parametrize(("name", "passed"), [("fastapi", "1 passed"), ("django", "Ran 1 test")])
 def test_an_example_applications_tests_pass(name: str, passed: str) -> None:
     command = [sys.executable, *COMMANDS[name]]
-    done = subprocess.run(command, cwd=EXAMPLES / name, capture_output=True, text=True, timeout=120, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert passed in done.stdout + done.stderr
+    result = subprocess.run(command, cwd=EXAMPLES / name, capture_output=True, text=True, timeout=120, check=False)
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert passed in result.stdout + result.stderr
 
 
 @pytest.mark.promise("example-applications")
@@ -31,8 +31,8 @@ def test_the_small_saas_database_is_swept(kind: str, tmp_path: Path) -> None:
     if kind == "postgres":
         required("PostgreSQL")  # the example starts its own server
     command = [sys.executable, "cleanup/run.py", "--only", kind, "--to", str(tmp_path)]
-    done = subprocess.run(command, cwd=EXAMPLES, capture_output=True, text=True, timeout=120, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert "4 of 4 partitions done; 3,086 rows" in done.stdout
-    assert "3 of 3 partitions done; 1 row" in done.stdout
+    result = subprocess.run(command, cwd=EXAMPLES, capture_output=True, text=True, timeout=120, check=False)
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert "4 of 4 partitions done; 3,086 rows" in result.stdout
+    assert "3 of 3 partitions done; 1 row" in result.stdout
     assert "northgate" in (tmp_path / f"sweep-{kind}.html").read_text()

@@ -10,17 +10,25 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.acceptance.engine_support import DEADLINE_S, assert_verified, faulty, seen, tries, until, working
+from tests.acceptance.engine_support import (
+    DEADLINE_S,
+    assert_verified,
+    attempt_outcomes,
+    inject_faulty_ledger,
+    running_worker,
+    show_delivery,
+    until,
+)
 from tests.acceptance.fleet_support import (
-    LATER,
+    HOUR_BACKOFF,
     POLICY,
     burst,
+    claim_count,
     execute,
-    job,
-    made,
-    plant_step,
-    registered,
-    reserved,
+    insert_unknown_migration,
+    make_fleet_app,
+    register_handler,
+    register_worker,
 )
 
 from redrive import Context, Redrive, __version__
@@ -44,12 +52,12 @@ from redrive.worker.settings import WorkerSettings
 @pytest.mark.promise("worker-registry")
 @pytest.mark.full_except("postgres")
 def test_workers_are_listed_with_what_they_handle_and_hold(url: str) -> None:
-    with made(url) as app:
-        job(app)
+    with make_fleet_app(url) as app:
+        register_handler(app)
         app.enqueue_many([JobSpec("job", n, n) for n in range(3)])
-        old = registered(app, ("job", 1), name="wrk_0")
-        new = registered(app, ("job", 1), ("job", 2), ("webhook", 1), name="wrk_1")
-        assert reserved(app, old, [("job", 1)], 2) == 2
+        old = register_worker(app, ("job", 1), name="wrk_0")
+        new = register_worker(app, ("job", 1), ("job", 2), ("webhook", 1), name="wrk_1")
+        assert claim_count(app, old, [("job", 1)], 2) == 2
         first, second = app.operations.workers()
         assert (first.name, first.routes, first.leases) == ("wrk_1", (("job", 1), ("job", 2), ("webhook", 1)), 0)
         assert (second.name, second.version, second.leases, second.stale) == ("wrk_0", __version__, 2, False)
@@ -69,9 +77,9 @@ def test_workers_are_listed_with_what_they_handle_and_hold(url: str) -> None:
 
 
 @pytest.mark.promise("status-due")
-def test_what_is_due_is_told_without_any_worker(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    with made(url) as app:
-        job(app)
+def test_due_counts_are_reported_without_a_worker(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    with make_fleet_app(url) as app:
+        register_handler(app)
         empty = app.operations.due()
         assert (empty.due, empty.oldest_due_us, empty.next_due_at, empty.next_due_us) == (Count(0), None, None, None)
         app.enqueue("job", 1, key=1, priority=0)
@@ -81,7 +89,7 @@ def test_what_is_due_is_told_without_any_worker(url: str, monkeypatch: pytest.Mo
         app.enqueue("other", key="unknown here", policy=POLICY, allow_unknown=True)
         held = app.enqueue("job", key="held").delivery_id
         seq = execute(url, "SELECT max(seq) FROM {s}delivery")[0][0]
-        assert seen(app, held).disposition == "waiting"
+        assert show_delivery(app, held).disposition == "waiting"
         execute(url, f"UPDATE {{s}}delivery_state SET hold = 1 WHERE seq = {seq}")
         now = app.operations.due()
         assert (now.due, now.leased, now.expired_leases) == (Count(5), 0, 0)
@@ -90,9 +98,9 @@ def test_what_is_due_is_told_without_any_worker(url: str, monkeypatch: pytest.Mo
         assert now.next_due_us is not None
         assert (600 - DEADLINE_S) * 1e6 < now.next_due_us <= 600 * 1e6
         assert now.next_due_at == now.now_at + now.next_due_us
-        worker = registered(app, ("job", 1))
-        assert reserved(app, worker, [("job", 1)], 1) == 1
-        assert reserved(app, worker, [("job", 1)], 1, lease_s=0.0) == 1
+        worker = register_worker(app, ("job", 1))
+        assert claim_count(app, worker, [("job", 1)], 1) == 1
+        assert claim_count(app, worker, [("job", 1)], 1, lease_s=0.0) == 1
         now = app.operations.due()
         assert (now.due, now.leased, now.expired_leases) == (Count(3), 2, 1)
         monkeypatch.setattr(fleet, "DUE_CAP", 2)
@@ -102,10 +110,10 @@ def test_what_is_due_is_told_without_any_worker(url: str, monkeypatch: pytest.Mo
 WAITING = 20_000
 
 
-def waiting(url: str, app: Redrive) -> None:
+def fill_backlog(url: str, app: Redrive) -> None:
     """Work of three routes that waits for later, and a few due ones; the statistics are those of an empty ledger."""
     for version in (1, 2, 3):
-        job(app, name=f"job{version}")
+        register_handler(app, name=f"job{version}")
         app.enqueue_many([JobSpec(f"job{version}", n, n) for n in range(5)])
     columns = "route, flow, lane, priority, disposition, generation, attempt, max_attempts, deadline_at, fence"
     numbers = "(WITH RECURSIVE n (x) AS (VALUES (1) UNION ALL SELECT x + 1 FROM n WHERE x < {}) SELECT x FROM n)"
@@ -119,13 +127,13 @@ def waiting(url: str, app: Redrive) -> None:
 
 
 @pytest.mark.promise("status-due")
-def test_looking_for_due_work_costs_a_few_steps_of_an_index(url: str) -> None:
+def test_due_query_cost_does_not_grow_with_the_backlog(url: str) -> None:
     """By the work the database does, not by a clock: it must not grow with what waits."""
-    with made(url) as app:
-        waiting(url, app)
-        found = app.operations.due()
-        assert found.due == Count(15)
-        assert found.next_due_at == 4_000_000_000_000_001
+    with make_fleet_app(url) as app:
+        fill_backlog(url, app)
+        due = app.operations.due()
+        assert due.due == Count(15)
+        assert due.next_due_at == 4_000_000_000_000_001
         if url.startswith("sqlite:"):
             conn = connect(Path(url.removeprefix("sqlite:///")))
             steps = [0]
@@ -135,7 +143,7 @@ def test_looking_for_due_work_costs_a_few_steps_of_an_index(url: str) -> None:
                 return 0
 
             conn.set_progress_handler(count, 100)
-            conn.execute(sql("due"), arranged(sql("due"), (found.now_at, 100_001, 1000))).fetchall()
+            conn.execute(sql("due"), arranged(sql("due"), (due.now_at, 100_001, 1000))).fetchall()
             conn.close()
             assert steps[0] * 100 < 20_000, "instructions of SQLite's machine"
             return
@@ -145,65 +153,67 @@ def test_looking_for_due_work_costs_a_few_steps_of_an_index(url: str) -> None:
                 session.execute(f"SET {name} = off")
             text = "EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) " + text_of("due", "redrive").dollar
             cursor = psycopg.RawCursor(session)
-            ((plan,),) = cursor.execute(text, (found.now_at, 100_001, 1000)).fetchall()
-            assert read(plan[0]["Plan"]) < 500, "rows"
+            ((plan,),) = cursor.execute(text, (due.now_at, 100_001, 1000)).fetchall()
+            assert rows_read(plan[0]["Plan"]) < 500, "rows"
 
 
-def read(plan: dict[str, Any]) -> float:
+def rows_read(plan: dict[str, Any]) -> float:
     """Rows that a plan's scans of deliveries returned or threw away."""
-    own = 0.0
+    rows = 0.0
     if plan.get("Relation Name") == "delivery_state":
-        own = (plan["Actual Rows"] + plan.get("Rows Removed by Filter", 0)) * plan["Actual Loops"]
-    return own + sum(read(part) for part in plan.get("Plans", ()))
+        rows = (plan["Actual Rows"] + plan.get("Rows Removed by Filter", 0)) * plan["Actual Loops"]
+    return rows + sum(rows_read(part) for part in plan.get("Plans", ()))
 
 
 # --- envelopes ------------------------------------------------------------------------------------------
 
 
-def listed(app: Redrive) -> dict[tuple[str, int, str | None], tuple[int, int, int, int]]:
+def envelope_counts(app: Redrive) -> dict[tuple[str, int, str | None], tuple[int, int, int, int]]:
     """(waiting, leased, held, workers) of each (handler, envelope version, policy version)."""
     return {
-        (one.handler, one.envelope_version, one.policy_version): (
-            one.waiting.count,
-            one.leased.count,
-            one.held.count,
-            one.workers,
+        (envelope.handler, envelope.envelope_version, envelope.policy_version): (
+            envelope.waiting.count,
+            envelope.leased.count,
+            envelope.held.count,
+            envelope.workers,
         )
-        for one in app.operations.envelopes().items
+        for envelope in app.operations.envelopes().items
     }
 
 
 @pytest.mark.promise("envelope-list")
 @pytest.mark.full_except("sqlite")
-def test_an_operator_sees_when_an_old_decoder_may_go(url: str) -> None:
-    one, two = str(POLICY.version), str(LATER.version)
-    with made(url) as app, made(url, init=False) as newer:
-        job(app)
-        job(newer, decoders={1: decode_json, 2: decode_json}, envelope_version=2)
-        assert listed(app) == {}
+def test_envelope_list_shows_when_an_old_decoder_can_be_removed(url: str) -> None:
+    short_policy, long_policy = str(POLICY.version), str(HOUR_BACKOFF.version)
+    with make_fleet_app(url) as app, make_fleet_app(url, init=False) as newer:
+        register_handler(app)
+        register_handler(newer, decoders={1: decode_json, 2: decode_json}, envelope_version=2)
+        assert envelope_counts(app) == {}
         app.enqueue_many([JobSpec("job", n, n) for n in range(3)])
-        app.enqueue("job", key="other policy", policy=LATER)
+        app.enqueue("job", key="other policy", policy=HOUR_BACKOFF)
         newer.enqueue("job", key="new")
-        assert listed(app) == {
-            ("job", 1, one): (3, 0, 0, 0),
-            ("job", 1, two): (1, 0, 0, 0),
-            ("job", 2, one): (1, 0, 0, 0),
+        assert envelope_counts(app) == {
+            ("job", 1, short_policy): (3, 0, 0, 0),
+            ("job", 1, long_policy): (1, 0, 0, 0),
+            ("job", 2, short_policy): (1, 0, 0, 0),
         }
         first = app.operations.envelopes()
         assert first.complete
         oldest = min(item.oldest_at or 0 for item in first.items)
         assert oldest == execute(url, "SELECT min(first_queued_at) FROM {s}delivery")[0][0]
-        old = registered(app, ("job", 1))
+        old = register_worker(app, ("job", 1))
         execute(url, "UPDATE {s}worker SET version = '0.0.9'")
-        registered(app, ("job", 1), ("job", 2))
-        assert reserved(app, old, [("job", 1)], 1) == 1
+        register_worker(app, ("job", 1), ("job", 2))
+        assert claim_count(app, old, [("job", 1)], 1) == 1
         held = "SELECT min(seq) FROM {s}delivery_state WHERE disposition = 0"
         execute(url, f"UPDATE {{s}}delivery_state SET hold = 1 WHERE seq = ({held})")
-        shown = app.operations.envelopes().items
-        assert [item.worker_versions for item in shown] == [("0.0.9", __version__)] * 2 + [(__version__,)]
-        counts = listed(app)
-        assert counts["job", 2, one] == (1, 0, 0, 1)
-        assert [sum(column) for column in zip(counts["job", 1, one], counts["job", 1, two], strict=True)] == [
+        envelopes = app.operations.envelopes().items
+        assert [item.worker_versions for item in envelopes] == [("0.0.9", __version__)] * 2 + [(__version__,)]
+        counts = envelope_counts(app)
+        assert counts["job", 2, short_policy] == (1, 0, 0, 1)
+        assert [
+            sum(column) for column in zip(counts["job", 1, short_policy], counts["job", 1, long_policy], strict=True)
+        ] == [
             2,
             1,
             1,
@@ -213,18 +223,18 @@ def test_an_operator_sees_when_an_old_decoder_may_go(url: str) -> None:
         execute(url, "UPDATE {s}worker SET seen_at = 1, stopped_at = 1")
         execute(url, "UPDATE {s}delivery_state SET leased_until = 1 WHERE disposition = 1")
         burst(newer, linger=0.1)
-        assert listed(app) == {}, "nothing is live, and nobody works"
-        registered(app, ("job", 1), ("job", 2))
-        assert listed(app) == {("job", 1, None): (0, 0, 0, 1), ("job", 2, None): (0, 0, 0, 1)}
+        assert envelope_counts(app) == {}, "nothing is live, and nobody works"
+        register_worker(app, ("job", 1), ("job", 2))
+        assert envelope_counts(app) == {("job", 1, None): (0, 0, 0, 1), ("job", 2, None): (0, 0, 0, 1)}
         assert_verified(app)
 
 
 @pytest.mark.promise("envelope-list")
-def test_a_big_backlog_is_counted_to_a_bound_and_hides_no_version(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_capped_backlog_counts_still_list_every_version(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fleet, "ENVELOPE_CAP", 3)
-    with made(url) as app:
+    with make_fleet_app(url) as app:
         for name in ("a", "b", "c"):
-            job(app, name=name)
+            register_handler(app, name=name)
             app.enqueue_many([JobSpec(name, n, n) for n in range(6)])
         app.enqueue("d", key=1, policy=POLICY, allow_unknown=True)
         execute(
@@ -237,7 +247,7 @@ def test_a_big_backlog_is_counted_to_a_bound_and_hides_no_version(url: str, monk
         assert [item.held.more for item in view.items[2:]] == [True, True]
         assert all(item.held.count >= 1 for item in view.items[2:]), "every flow that is held is looked at"
         assert view.complete
-        assert reserved(app, registered(app, ("a", 1)), [("a", 1)], 5) == 5
+        assert claim_count(app, register_worker(app, ("a", 1)), [("a", 1)], 5) == 5
         assert not app.operations.envelopes().complete, "there may be leases of versions that were not looked at"
 
 
@@ -246,39 +256,39 @@ def test_a_big_backlog_is_counted_to_a_bound_and_hides_no_version(url: str, monk
 
 @pytest.mark.promise("deploy-unknown-left")
 @pytest.mark.full_except("sqlite")
-def test_work_that_a_worker_does_not_know_is_left_for_one_that_does(url: str) -> None:
-    ran: dict[str, list[Any]] = {"old": [], "new": []}
-    with made(url) as old, made(url, init=False) as new:
-        job(old, ran["old"])
-        job(new, ran["new"], decoders={2: decode_json}, envelope_version=2)
-        job(new, ran["new"], name="added")
+def test_unknown_handlers_and_versions_are_left_for_other_workers(url: str) -> None:
+    payloads: dict[str, list[Any]] = {"old": [], "new": []}
+    with make_fleet_app(url) as old, make_fleet_app(url, init=False) as new:
+        register_handler(old, payloads["old"])
+        register_handler(new, payloads["new"], decoders={2: decode_json}, envelope_version=2)
+        register_handler(new, payloads["new"], name="added")
         for n in range(20):
             old.enqueue("job", ["job 1", n], key=("one", n))
             new.enqueue("job", ["job 2", n], key=("two", n))
             new.enqueue("added", ["added", n], key=("three", n))
-        nobodys = new.enqueue("gone", key=1, policy=POLICY, allow_unknown=True).delivery_id
+        unhandled_id = new.enqueue("gone", key=1, policy=POLICY, allow_unknown=True).delivery_id
 
         async def main() -> None:
-            async with working(old), working(new):
-                await until(lambda: len(ran["old"]) == 20 and len(ran["new"]) == 40)
+            async with running_worker(old), running_worker(new):
+                await until(lambda: len(payloads["old"]) == 20 and len(payloads["new"]) == 40)
 
         asyncio.run(main())
-        assert {what for what, _ in ran["old"]} == {"job 1"}
-        assert {what for what, _ in ran["new"]} == {"job 2", "added"}
-        left = seen(old, nobodys)
-        assert (left.disposition, left.attempt, left.deferrals) == ("waiting", 0, 0)
+        assert {label for label, _ in payloads["old"]} == {"job 1"}
+        assert {label for label, _ in payloads["new"]} == {"job 2", "added"}
+        untouched = show_delivery(old, unhandled_id)
+        assert (untouched.disposition, untouched.attempt, untouched.deferrals) == ("waiting", 0, 0)
         assert_verified(old)
 
 
 @pytest.mark.promise("deploy-old-worker-leaves")
-def test_a_running_worker_leaves_a_ledger_that_a_newer_release_broke(url: str) -> None:
+def test_running_worker_drains_and_exits_after_a_breaking_migration(url: str) -> None:
     """It drains, what runs is recorded, nothing more is claimed, and the error says what to do."""
-    with made(url, worker=WorkerSettings(slots=1, lease_s=0.6, reap_s=0.05, poll_s=0.1, drain_s=10)) as app:
-        begun, release = asyncio.Event(), asyncio.Event()
+    with make_fleet_app(url, worker=WorkerSettings(slots=1, lease_s=0.6, reap_s=0.05, poll_s=0.1, drain_s=10)) as app:
+        started, release = asyncio.Event(), asyncio.Event()
 
         @app.handler("job", policy=POLICY)
         async def handle(context: Context, payload: Any) -> None:
-            begun.set()
+            started.set()
             await release.wait()
 
         first = app.enqueue("job", key=1).delivery_id
@@ -287,12 +297,12 @@ def test_a_running_worker_leaves_a_ledger_that_a_newer_release_broke(url: str) -
         async def main() -> None:
             task = asyncio.create_task(app.work())
             async with asyncio.timeout(DEADLINE_S):
-                await begun.wait()
-            plant_step(url, 900, breaking=False)
+                await started.wait()
+            insert_unknown_migration(url, 900, breaking=False)
             seen_at = app.operations.workers()[0].seen_at
             await until(lambda: app.operations.workers()[0].seen_at > seen_at + 500_000)
             assert not task.done(), "a step that breaks nothing does not matter"
-            plant_step(url, 901, breaking=True)
+            insert_unknown_migration(url, 901, breaking=True)
             seen_at = app.operations.workers()[0].seen_at
             await until(lambda: app.operations.workers()[0].seen_at > seen_at + 500_000)
             release.set()  # it has the whole drain for this
@@ -302,38 +312,38 @@ def test_a_running_worker_leaves_a_ledger_that_a_newer_release_broke(url: str) -
         with pytest.raises(LedgerVersion, match="901 is not compatible") as caught:
             asyncio.run(main())
         assert "upgrade redrive on this host" in str(caught.value.hint)
-        assert tries(app, first) == [("delivered", "ok")]
-        assert seen(app, second).attempt == 0, "nothing more was claimed"
+        assert attempt_outcomes(app, first) == [("delivered", "ok")]
+        assert show_delivery(app, second).attempt == 0, "nothing more was claimed"
         assert app.operations.workers() == ()
-        with made(url, init=False) as again, pytest.raises(LedgerVersion, match="901 is not compatible"):
-            again.ledger  # noqa: B018 - it does not even open
+        with make_fleet_app(url, init=False) as reopened, pytest.raises(LedgerVersion, match="901 is not compatible"):
+            reopened.ledger  # noqa: B018 - it does not even open
 
 
 @pytest.mark.promise("deploy-old-worker-leaves")
-def test_the_schema_is_looked_at_until_it_must_not_be_used_and_leases_are_extended_all_along() -> None:
-    answers = iter([LedgerBusy("busy"), None, OSError(), LedgerVersion("broken"), LedgerVersion("asked once more")])
-    told: list[LedgerVersion] = []
+def test_heartbeat_checks_the_schema_and_keeps_extending_leases() -> None:
+    outcomes = iter([LedgerBusy("busy"), None, OSError(), LedgerVersion("broken"), LedgerVersion("asked once more")])
+    errors: list[LedgerVersion] = []
     beats: list[int] = []
     enough = threading.Event()
 
     def extend(leases: list[tuple[int, int]]) -> set[int]:
-        beats.append(len(told))
+        beats.append(len(errors))
         if beats.count(1) == 3:
             enough.set()
         return set()
 
     def check() -> None:
-        answer = next(answers)
-        if answer is not None:
-            raise answer
+        outcome = next(outcomes)
+        if outcome is not None:
+            raise outcome
 
-    heart = Heartbeat(extend, list, 0.03, check, told.append)
-    heart.start()
+    heartbeat = Heartbeat(extend, list, 0.03, check, errors.append)
+    heartbeat.start()
     try:
         assert enough.wait(DEADLINE_S)
     finally:
-        heart.stop()
-    assert [str(error) for error in told] == ["broken"]
+        heartbeat.stop()
+    assert [str(error) for error in errors] == ["broken"]
     assert beats[:5] == [0, 0, 0, 0, 1]
 
 
@@ -342,43 +352,43 @@ def test_the_schema_is_looked_at_until_it_must_not_be_used_and_leases_are_extend
 
 @pytest.mark.alone
 @pytest.mark.promise("postgres-notify-hint")
-def test_without_notify_new_work_is_found_within_a_look(database: str) -> None:
-    took: list[float] = []
+def test_without_notify_new_work_is_found_within_one_check_interval(database: str) -> None:
+    latencies_s: list[float] = []
     with (
-        made(f"{database}?notify=off", worker=WorkerSettings(poll_s=60, reap_s=60)) as app,
-        made(f"{database}?notify=off", init=False) as producer,
+        make_fleet_app(f"{database}?notify=off", worker=WorkerSettings(poll_s=60, reap_s=60)) as app,
+        make_fleet_app(f"{database}?notify=off", init=False) as producer,
     ):
-        ran: list[float] = []
+        run_times: list[float] = []
 
         @app.handler("job", policy=POLICY)
         async def handle(context: Context, payload: Any) -> None:
-            ran.append(time.monotonic())
+            run_times.append(time.monotonic())
 
         async def main() -> None:
-            async with working(app):
+            async with running_worker(app):
                 await until(app.operations.workers)
                 for n in range(6):
                     await asyncio.sleep(0.1)
                     await asyncio.to_thread(producer.enqueue, "job", key=n, policy=POLICY, allow_unknown=True)
                     durable = time.monotonic()
-                    await until(lambda n=n: len(ran) == n + 1)  # type: ignore[misc]
-                    took.append(ran[-1] - durable)
+                    await until(lambda n=n: len(run_times) == n + 1)  # type: ignore[misc]
+                    latencies_s.append(run_times[-1] - durable)
 
         asyncio.run(main())
     # The machine may be busy: most of them, not each.
-    assert sorted(took)[2] < LOOK_S + 0.05, took
-    assert max(took) < 10, "none waited for the poll"
+    assert sorted(latencies_s)[2] < LOOK_S + 0.05, latencies_s
+    assert max(latencies_s) < 10, "none waited for the poll"
 
 
 @pytest.mark.promise("postgres-notify-hint")
-def test_idle_workers_do_not_all_look_in_one_instant(database: str) -> None:
-    made(database).close()
+def test_idle_workers_stagger_their_checks(database: str) -> None:
+    make_fleet_app(database).close()
     ledgers = [PostgresLedger(database, "development") for _ in range(6)]
     try:
-        end = time.monotonic() + 2 * LOOK_S
+        deadline = time.monotonic() + 2 * LOOK_S
         last = [ledger.stamp() for ledger in ledgers]
         changed: list[set[float]] = [set() for _ in ledgers]
-        while time.monotonic() < end:
+        while time.monotonic() < deadline:
             now = time.monotonic()
             for index, ledger in enumerate(ledgers):
                 if ledger.stamp() != last[index]:
@@ -395,23 +405,23 @@ def test_idle_workers_do_not_all_look_in_one_instant(database: str) -> None:
 
 @pytest.mark.promise("worker-short-lives")
 @pytest.mark.full_except("sqlite")
-def test_what_was_lost_is_taken_over_though_no_worker_lives_for_long(url: str) -> None:
+def test_short_lived_workers_still_reap_expired_leases(url: str) -> None:
     """Each ends long before every live worker has had time for a heartbeat, and the next one starts a minute later."""
     ahead_us = 0
     quick = WorkerSettings(reap_s=0.02, poll_s=0.05, solo_children=0)
-    with made(url, worker=quick, clock=lambda: time.time_ns() // 1000 + ahead_us) as app:
-        job(app)
-        it = app.enqueue("job", 1, key=1).delivery_id
-        assert reserved(app, registered(app, ("job", 1)), [("job", 1)], 1, lease_s=0.0) == 1
-        ledger = faulty(app)
+    with make_fleet_app(url, worker=quick, clock=lambda: time.time_ns() // 1000 + ahead_us) as app:
+        register_handler(app)
+        delivery_id = app.enqueue("job", 1, key=1).delivery_id
+        assert claim_count(app, register_worker(app, ("job", 1)), [("job", 1)], 1, lease_s=0.0) == 1
+        ledger = inject_faulty_ledger(app)
 
-        async def live() -> None:
-            looked = ledger.calls.count("overdue")
-            async with working(app):
-                await until(lambda: ledger.calls.count("overdue") > looked + 3)
+        async def run_briefly() -> None:
+            checks_before = ledger.calls.count("overdue")
+            async with running_worker(app):
+                await until(lambda: ledger.calls.count("overdue") > checks_before + 3)
 
-        asyncio.run(live())
-        assert tries(app, it) == [], "the ledger may have come back only then"
+        asyncio.run(run_briefly())
+        assert attempt_outcomes(app, delivery_id) == [], "the ledger may have come back only then"
         ahead_us = 60_000_000
-        asyncio.run(live())
-        assert tries(app, it)[0] == ("unknown", "worker_lost")
+        asyncio.run(run_briefly())
+        assert attempt_outcomes(app, delivery_id)[0] == ("unknown", "worker_lost")

@@ -7,8 +7,24 @@ import time
 from typing import Any
 
 import pytest
-from tests.acceptance.engine_support import DEADLINE_S, ONCE, assert_verified, faulty, seen, tries, until
-from tests.acceptance.fleet_support import LATER, POLICY, burst, job, made, registered, reserved
+from tests.acceptance.engine_support import (
+    DEADLINE_S,
+    ONCE,
+    assert_verified,
+    attempt_outcomes,
+    inject_faulty_ledger,
+    show_delivery,
+    until,
+)
+from tests.acceptance.fleet_support import (
+    HOUR_BACKOFF,
+    POLICY,
+    burst,
+    claim_count,
+    make_fleet_app,
+    register_handler,
+    register_worker,
+)
 
 from redrive import Context, Retry
 from redrive.app import JobSpec
@@ -18,31 +34,31 @@ from redrive.runtime.runner import BurstResult
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
-def test_a_burst_does_what_is_due_and_says_when_the_next_is(url: str) -> None:
-    ran: list[Any] = []
-    with made(url) as app:
-        job(app, ran)
+def test_burst_runs_due_jobs_and_reports_the_next_due_time(url: str) -> None:
+    payloads: list[Any] = []
+    with make_fleet_app(url) as app:
+        register_handler(app, payloads)
         assert burst(app) == BurstResult(None, None), "nothing waits"
         app.enqueue_many([JobSpec("job", n, n) for n in range(30)])
         later = app.enqueue("job", "later", key="later", delay=600).delivery_id
         app.enqueue("other", key=1, policy=POLICY, allow_unknown=True, delay=1)  # not this application's
-        ended = burst(app)
-        assert ended is not None
-        assert sorted(ran) == list(range(30))
-        assert ended.next_due_at == seen(app, later).available_at
-        assert ended.next_due_us is not None
-        assert (600 - DEADLINE_S) * 1e6 < ended.next_due_us <= 600 * 1e6
+        result = burst(app)
+        assert result is not None
+        assert sorted(payloads) == list(range(30))
+        assert result.next_due_at == show_delivery(app, later).available_at
+        assert result.next_due_us is not None
+        assert (600 - DEADLINE_S) * 1e6 < result.next_due_us <= 600 * 1e6
         assert app.operations.workers() == ()
         assert_verified(app)
 
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
-def test_a_burst_is_not_kept_by_a_retry_but_by_what_runs(url: str) -> None:
-    with made(url, random=lambda: 0.5) as app:
+def test_burst_waits_for_running_jobs_but_not_for_retries(url: str) -> None:
+    with make_fleet_app(url, random=lambda: 0.5) as app:
         release = asyncio.Event()
 
-        @app.handler("fails", policy=LATER)
+        @app.handler("fails", policy=HOUR_BACKOFF)
         async def fails(context: Context, payload: Any) -> None:
             raise Retry
 
@@ -62,67 +78,67 @@ def test_a_burst_is_not_kept_by_a_retry_but_by_what_runs(url: str) -> None:
             async with asyncio.timeout(DEADLINE_S):
                 return await task
 
-        ended = asyncio.run(main())
-        assert ended is not None
-        assert ended.next_due_us is not None
-        assert ended.next_due_us > 600 * 1e6, "the retry is due in some half an hour, and kept nobody"
+        result = asyncio.run(main())
+        assert result is not None
+        assert result.next_due_us is not None
+        assert result.next_due_us > 600 * 1e6, "the retry is due in some half an hour, and kept nobody"
         assert app.operations.status().dispositions["delivered"].count == 1
 
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
-def test_a_burst_lingers_for_work_and_anew_after_it(url: str) -> None:
-    ran: list[Any] = []
-    with made(url) as app:
-        job(app, ran)
+def test_linger_restarts_after_each_job(url: str) -> None:
+    payloads: list[Any] = []
+    with make_fleet_app(url) as app:
+        register_handler(app, payloads)
 
         async def main() -> float:
-            begun = time.monotonic()
+            started_at = time.monotonic()
             task = asyncio.create_task(app.work(burst=True, linger="600ms"))
             await asyncio.sleep(0.3)
             assert not task.done()
             await app.enqueue_async("job", 1, key=1)
-            await until(lambda: ran)
-            had = time.monotonic()
+            await until(lambda: payloads)
+            last_job_at = time.monotonic()
             async with asyncio.timeout(DEADLINE_S):
                 assert await task == BurstResult(None, None)
-            assert time.monotonic() - had >= 0.55, "it stayed that long after the work"
-            return time.monotonic() - begun
+            assert time.monotonic() - last_job_at >= 0.55, "it stayed that long after the work"
+            return time.monotonic() - started_at
 
         assert asyncio.run(main()) >= 0.85
 
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
-def test_a_burst_ends_what_a_lost_worker_left_behind(url: str) -> None:
-    ran: list[Any] = []
-    with made(url) as app:
-        job(app, ran)
-        it = app.enqueue("job", 1, key=1).delivery_id
-        assert reserved(app, registered(app, ("job", 1)), [("job", 1)], 1, lease_s=0.0) == 1
+def test_burst_recovers_a_lost_workers_job(url: str) -> None:
+    payloads: list[Any] = []
+    with make_fleet_app(url) as app:
+        register_handler(app, payloads)
+        delivery_id = app.enqueue("job", 1, key=1).delivery_id
+        assert claim_count(app, register_worker(app, ("job", 1)), [("job", 1)], 1, lease_s=0.0) == 1
         assert app.operations.due().expired_leases == 1
         burst(app, linger=0.1)
-        assert tries(app, it) == [("unknown", "worker_lost"), ("delivered", "ok")]
+        assert attempt_outcomes(app, delivery_id) == [("unknown", "worker_lost"), ("delivered", "ok")]
 
 
 @pytest.mark.promise("worker-burst")
 @pytest.mark.full_except("sqlite")
-def test_a_burst_that_waits_for_a_lost_workers_lease_asks_only_now_and_then(url: str) -> None:
+def test_burst_waiting_for_an_expired_lease_claims_rarely(url: str) -> None:
     """It waits for as long as a live worker may need to extend that. Each claim is a write."""
-    with made(url) as app:
-        job(app, policy=ONCE)
-        it = app.enqueue("job", 1, key=1).delivery_id
-        assert reserved(app, registered(app, ("job", 1)), [("job", 1)], 1, lease_s=0.0) == 1
-        ledger = faulty(app)
+    with make_fleet_app(url) as app:
+        register_handler(app, policy=ONCE)
+        delivery_id = app.enqueue("job", 1, key=1).delivery_id
+        assert claim_count(app, register_worker(app, ("job", 1)), [("job", 1)], 1, lease_s=0.0) == 1
+        ledger = inject_faulty_ledger(app)
         burst(app)
-        assert tries(app, it) == [("unknown", "worker_lost")]
+        assert attempt_outcomes(app, delivery_id) == [("unknown", "worker_lost")]
         assert ledger.calls.count("claim") < 10
 
 
 @pytest.mark.promise("worker-burst")
-def test_a_burst_that_is_stopped_says_nothing_of_the_next(url: str) -> None:
-    with made(url) as app:
-        job(app)
+def test_stopped_burst_returns_none(url: str) -> None:
+    with make_fleet_app(url) as app:
+        register_handler(app)
 
         async def main() -> BurstResult | None:
             stop = asyncio.Event()

@@ -27,25 +27,27 @@ SCENARIOS = ["idle", "moments", "signalled", "daemon", "detached", "worked", "ex
 
 @pytest.fixture(params=["sqlite", "postgres"])
 def url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
-    made: str = f"sqlite:///{tmp_path / 'l.db'}" if request.param == "sqlite" else request.getfixturevalue("database")
-    with Redrive(made) as app:
+    ledger_url: str = (
+        f"sqlite:///{tmp_path / 'l.db'}" if request.param == "sqlite" else request.getfixturevalue("database")
+    )
+    with Redrive(ledger_url) as app:
         app.init()
-    return made
+    return ledger_url
 
 
-def forked(scenario: str, url: str, count: int, timeout_s: float = 120) -> None:
+def run_fork_scenario(scenario: str, url: str, count: int, timeout_s: float = 120) -> None:
     """Run a scenario of ``fork_child.py``: whatever it was told is accepted must be on the ledger, and nothing else."""
     command = [sys.executable, "-m", "tests.acceptance.fork_child", scenario, url, str(count)]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=timeout_s, check=False)
-    lines = done.stdout.splitlines()
-    assert (done.returncode, done.stderr) == (0, ""), done.stdout[-3000:]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=timeout_s, check=False)
+    lines = result.stdout.splitlines()
+    assert (result.returncode, result.stderr) == (0, ""), result.stdout[-3000:]
     assert [line for line in lines if line.startswith("error")] == []
     accepted = {line.split()[1] for line in lines}
     with Redrive(url) as app:
         rows = app.ledger.read_sync(lambda tx: tx.rows(f"SELECT delivery_id FROM {table(url)}"))
-        there = {identity.to_text("dlv", bytes(row[0])) for row in rows}
-        assert accepted <= there, "lost"
-        assert len(there) == (len(accepted) or 4)
+        stored = {identity.to_text("dlv", bytes(row[0])) for row in rows}
+        assert accepted <= stored, "lost"
+        assert len(stored) == (len(accepted) or 4)
         assert app.operations.verify().ok
 
 
@@ -56,20 +58,20 @@ def table(url: str) -> str:
 @pytest.mark.promise("fork-loses-nothing")
 @pytest.mark.parametrize("scenario", SCENARIOS)
 @pytest.mark.full_except("sqlite-daemon", "postgres-detached")
-def test_forks_lose_nothing_and_hang_nowhere(url: str, scenario: str) -> None:
-    forked(scenario, url, 12)
+def test_forking_loses_no_job_and_does_not_hang(url: str, scenario: str) -> None:
+    run_fork_scenario(scenario, url, 12)
 
 
 @pytest.mark.full
 @pytest.mark.promise("fork-loses-nothing")
 @pytest.mark.parametrize("scenario", ["moments", "signalled"])
 def test_a_thousand_forks_at_random_moments(url: str, scenario: str) -> None:
-    forked(scenario, url, 1000, timeout_s=1200)
+    run_fork_scenario(scenario, url, 1000, timeout_s=1200)
 
 
 @pytest.mark.full_except("sqlite")
-def test_what_was_refused_before_the_fork_is_counted_once(url: str) -> None:
-    forked("refused", url, 3)
+def test_rejections_before_a_fork_are_counted_once(url: str) -> None:
+    run_fork_scenario("refused", url, 3)
     with Redrive(url) as app:
         assert app.operations.status().rejections == {"invalid_input": 4}
 
@@ -79,13 +81,13 @@ def test_what_was_refused_before_the_fork_is_counted_once(url: str) -> None:
 
 @pytest.fixture
 def app(tmp_path: Path) -> Iterator[Redrive]:
-    with fork_child.application(f"sqlite:///{tmp_path / 'l.db'}") as made:
-        made.init()
-        yield made
+    with fork_child.application(f"sqlite:///{tmp_path / 'l.db'}") as application:
+        application.init()
+        yield application
 
 
 @pytest.fixture
-def own(app: Redrive, tmp_path: Path) -> Iterator[sqlite3.Connection]:
+def app_connection(app: Redrive, tmp_path: Path) -> Iterator[sqlite3.Connection]:
     """A connection that the application has read with."""
     with contextlib.closing(sqlite3.connect(tmp_path / "l.db")) as conn:
         conn.execute("CREATE TABLE mine (n INTEGER)")
@@ -100,23 +102,23 @@ THREADS = pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:D
 
 def in_child(work: Callable[[], Any]) -> Callable[[], str]:
     """Run ``work`` in a forked process; what is returned waits for its end, and for the error that it met."""
-    out, into = os.pipe()
+    read_fd, write_fd = os.pipe()
     pid = os.fork()
     if not pid:
         try:
             work()
         except RedriveError as exc:
-            os.write(into, f"{exc} {exc.hint}".encode())
+            os.write(write_fd, f"{exc} {exc.hint}".encode())
         os._exit(0)
-    os.close(into)
+    os.close(write_fd)
 
-    def ended() -> str:
-        with os.fdopen(out, "rb") as pipe:
-            said = pipe.read().decode()
+    def wait() -> str:
+        with os.fdopen(read_fd, "rb") as pipe:
+            error_text = pipe.read().decode()
         os.waitpid(pid, 0)
-        return said
+        return error_text
 
-    return ended
+    return wait
 
 
 def keys(app: Redrive) -> list[str]:
@@ -125,8 +127,8 @@ def keys(app: Redrive) -> list[str]:
 
 @THREADS
 @pytest.mark.promise("fork-loses-nothing")
-def test_a_child_keeps_the_file_though_its_parent_closes_it(
-    app: Redrive, own: sqlite3.Connection, tmp_path: Path
+def test_child_can_write_after_its_parent_closes_the_file(
+    app: Redrive, app_connection: sqlite3.Connection, tmp_path: Path
 ) -> None:
     """SQLite believes the child to have the locks of the connection that came along."""
     gate = tmp_path / "gate"
@@ -136,54 +138,54 @@ def test_a_child_keeps_the_file_though_its_parent_closes_it(
             time.sleep(0.01)
         app.enqueue("job", key="child")
 
-    ended = in_child(work)
+    wait_for_child = in_child(work)
     time.sleep(0.3)  # the child has begun
-    own.close()
+    app_connection.close()
     app.close()
     gate.touch()
     app.enqueue("job", key="parent")
     app.close()
-    assert ended() == ""
+    assert wait_for_child() == ""
     assert keys(app) == ["child", "parent"]
 
 
 @THREADS
 @pytest.mark.promise("fork-loses-nothing")
-def test_a_child_that_begins_late_keeps_the_file_too(tmp_path: Path) -> None:
+def test_late_starting_child_can_write_after_its_parent_closes_the_file(tmp_path: Path) -> None:
     """On a busy machine the parent goes on first. Its log would go with its last connection."""
     late = threading.Event()
     fork.in_child(late, lambda _: time.sleep(0.3))
     with fork_child.application(f"sqlite:///{tmp_path / 'l.db'}") as app:
         app.init()
-        ended = app.ledger.read_sync(lambda tx: in_child(lambda: app.enqueue("job", key="child")))
+        wait_for_child = app.ledger.read_sync(lambda tx: in_child(lambda: app.enqueue("job", key="child")))
         app.close()
         app.enqueue("job", key="parent")
-        assert ended() == ""
+        assert wait_for_child() == ""
         assert keys(app) == ["child", "parent"]
 
 
 @THREADS
 @pytest.mark.promise("fork-loses-nothing")
 def test_a_transaction_that_was_open_at_the_fork_is_the_parents(
-    app: Redrive, own: sqlite3.Connection, monkeypatch: pytest.MonkeyPatch
+    app: Redrive, app_connection: sqlite3.Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("redrive.ledger.sqlite.connect.BUSY_TIMEOUT_S", 1.0)
-    app.enqueue("job", key="parent", connection=own)
-    through = in_child(lambda: app.enqueue("job", key="through", connection=own))()
-    assert "parent process" in through
-    assert "each process" in through
-    beside = in_child(lambda: app.enqueue("job", key="beside"))
-    own.commit()
-    said = beside()
-    assert mentions(said, "forked", "transaction")
-    assert "engine.dispose()" in said
+    app.enqueue("job", key="parent", connection=app_connection)
+    inherited_error = in_child(lambda: app.enqueue("job", key="through", connection=app_connection))()
+    assert "parent process" in inherited_error
+    assert "each process" in inherited_error
+    wait_for_child = in_child(lambda: app.enqueue("job", key="beside"))
+    app_connection.commit()
+    error_text = wait_for_child()
+    assert mentions(error_text, "forked", "transaction")
+    assert "engine.dispose()" in error_text
     assert in_child(lambda: app.enqueue("job", key="later"))() == ""
     assert keys(app) == ["later", "parent"]
 
 
 @THREADS
 @pytest.mark.promise("fork-loses-nothing")
-def test_a_fork_does_not_wait_for_ever_for_a_thread_that_reads(app: Redrive, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_fork_stops_waiting_for_a_reading_thread(app: Redrive, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("redrive.process.fork.PATIENCE_S", 0.2)
     reading, enough = threading.Event(), threading.Event()
 
@@ -194,11 +196,11 @@ def test_a_fork_does_not_wait_for_ever_for_a_thread_that_reads(app: Redrive, mon
     thread = threading.Thread(target=app.ledger.read_sync, args=(read,))
     thread.start()
     assert reading.wait(20)
-    said = in_child(lambda: app.enqueue("job", key="child"))()
+    error_text = in_child(lambda: app.enqueue("job", key="child"))()
     enough.set()
     thread.join()
-    assert "another thread" in said
-    assert "forkserver" in said
+    assert "another thread" in error_text
+    assert "forkserver" in error_text
     app.enqueue("job", key="parent")
     assert in_child(lambda: app.enqueue("job", key="later"))() == ""
     assert keys(app) == ["later", "parent"]

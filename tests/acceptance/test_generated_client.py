@@ -9,7 +9,7 @@ from pathlib import Path
 from uuid import UUID
 
 import pytest
-from tests.acceptance.console_rig import night
+from tests.acceptance.console_rig import console_rig
 
 from redrive.api import Api
 from redrive.console.server import AsgiServer
@@ -45,17 +45,17 @@ def test_a_generated_client_publishes_and_enqueues(tmp_path: Path) -> None:
     run(sys.executable, "-m", "venv", "--without-pip", "venv")
     run(sys.executable, "-m", "pip", "--python", python, "install", "--no-compile", GENERATOR)
     (tmp_path / "config.yml").write_text("post_hooks: []")  # skip formatting
-    with night(tmp_path / "ledger.db") as here:
-        here.destination("crm")
-        here.app.handler("bill")(lambda ctx, payload: None)
-        server = AsgiServer(Api(here.app), "127.0.0.1", 0, only=True)
+    with console_rig(tmp_path / "ledger.db") as rig:
+        rig.destination("crm")
+        rig.app.handler("bill")(lambda ctx, payload: None)
+        server = AsgiServer(Api(rig.app), "127.0.0.1", 0, only=True)
         try:
             api = f"{server.address}/api/v1"
             options = ("--meta=none", "--output-path=generated", "--config=config.yml", "--fail-on-warning")
             run(python, "-m", "openapi_python_client", "generate", f"--url={api}/openapi.json", *options)
-            webhook, *jobs = json.loads(run(python, "-c", PROGRAM, api, here.token("ada")))
+            webhook, *jobs = json.loads(run(python, "-c", PROGRAM, api, rig.token("ada")))
         finally:
             server.close()
-        assert json.loads(here.app.operations.payload(webhook)[1]) == {"order": 1}
-        repeated = [here.app.enqueue("bill", {"order": 1}, key=key) for key in ("5", 5, ("order", 5), UUID(int=0))]
+        assert json.loads(rig.app.operations.payload(webhook)[1]) == {"order": 1}
+        repeated = [rig.app.enqueue("bill", {"order": 1}, key=key) for key in ("5", 5, ("order", 5), UUID(int=0))]
         assert [(job.delivery_id, job.created) for job in repeated] == [(job, False) for job in jobs]

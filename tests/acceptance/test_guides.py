@@ -65,8 +65,8 @@ def test_the_outbox_commits_and_rolls_back_with_the_order(load: Load) -> None:
     page.app.run(burst=True)
     with page.engine.connect() as connection:
         assert connection.execute(text("SELECT * FROM orders")).all() == [("A-1", 10)]
-    again = [page.app.publish("order.placed", {"id": key}, event_id=("placed", key)) for key in ("A-1", "A-2")]
-    assert [event.created for event in again] == [False, True]
+    republished = [page.app.publish("order.placed", {"id": key}, event_id=("placed", key)) for key in ("A-1", "A-2")]
+    assert [event.created for event in republished] == [False, True]
 
 
 def test_an_embedded_worker_runs_a_batch(load: Load, capsys: pytest.CaptureFixture[str]) -> None:

@@ -49,8 +49,8 @@ if __name__ == "__main__":
 def test_stopping_a_child_does_not_stop_the_worker(tmp_path: Path, method: str) -> None:
     (tmp_path / "program.py").write_text(PROGRAM)
     command = [sys.executable, "program.py", method]
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False)
-    assert (done.returncode, done.stdout.splitlines()) == (0, ["-15 1 2 -15 7"] * 2), done.stderr
+    result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False)
+    assert (result.returncode, result.stdout.splitlines()) == (0, ["-15 1 2 -15 7"] * 2), result.stderr
 
 
 def test_run_restores_the_signal_handlers_of_its_caller(tmp_path: Path) -> None:
@@ -59,5 +59,5 @@ def test_run_restores_the_signal_handlers_of_its_caller(tmp_path: Path) -> None:
         "app = Redrive('sqlite:///ledger.db'); app.init(); app.run(until_idle=True)\n"
         "signal.raise_signal(signal.SIGTERM)"
     )
-    done = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, timeout=60, check=False)
-    assert done.returncode == -signal.SIGTERM
+    result = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, timeout=60, check=False)
+    assert result.returncode == -signal.SIGTERM

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.acceptance.engine_support import make, until, working
+from tests.acceptance.engine_support import make_app, running_worker, until
 from tests.services.postgres import PostgresServer
 
 from redrive import Context, Redrive
@@ -19,13 +19,13 @@ from redrive.worker.settings import WorkerSettings
 
 STATEMENT = re.compile(r"LOG:  (?:statement|execute [^:]*): ")
 COUNTED_S = 8.0
-MOST = 5
+MAX_STATEMENTS_PER_S = 5
 """Statements a second."""
 
 
 @pytest.mark.promise("worker-idle")
 @pytest.mark.full
-def test_an_idle_worker_asks_postgresql_fewer_than_five_statements_a_second(own_postgres: PostgresServer) -> None:
+def test_idle_worker_sends_fewer_than_five_statements_a_second(own_postgres: PostgresServer) -> None:
     own_postgres.set("log_statement", "all")
     with Redrive(own_postgres.url(own_postgres.create_database())) as app:
         app.init()
@@ -36,21 +36,21 @@ def test_an_idle_worker_asks_postgresql_fewer_than_five_statements_a_second(own_
             pass
 
         async def main() -> int:
-            async with working(app):
-                one = app.enqueue("job", key=1).delivery_id
-                await until(lambda: app.operations.show(one).disposition == "delivered")
+            async with running_worker(app):
+                delivery_id = app.enqueue("job", key=1).delivery_id
+                await until(lambda: app.operations.show(delivery_id).disposition == "delivered")
                 await asyncio.sleep(2)  # the last reports and plans
                 before = len(own_postgres.log())
                 await asyncio.sleep(COUNTED_S)
                 return len(STATEMENT.findall(own_postgres.log()[before:]))
 
         count = asyncio.run(main())
-    assert COUNTED_S < count < MOST * COUNTED_S, "it looks for work, and asks little else"
+    assert COUNTED_S < count < MAX_STATEMENTS_PER_S * COUNTED_S, "it looks for work, and asks little else"
 
 
 @pytest.mark.promise("worker-idle")
-def test_an_idle_worker_commits_nothing_to_a_file_but_that_it_lives(tmp_path: Path) -> None:
-    with make(tmp_path, worker=WorkerSettings(poll_s=0.1, reap_s=0.1, lease_s=0.3)) as app:
+def test_idle_worker_writes_only_its_heartbeat_to_sqlite(tmp_path: Path) -> None:
+    with make_app(tmp_path, worker=WorkerSettings(poll_s=0.1, reap_s=0.1, lease_s=0.3)) as app:
 
         @app.handler("job")
         @app.schedule("yearly", cron="@yearly")
@@ -58,15 +58,15 @@ def test_an_idle_worker_commits_nothing_to_a_file_but_that_it_lives(tmp_path: Pa
             pass
 
         async def main() -> int:
-            async with working(app):
-                one = app.enqueue("job", key=1).delivery_id
-                await until(lambda: app.operations.show(one).disposition == "delivered")
+            async with running_worker(app):
+                delivery_id = app.enqueue("job", key=1).delivery_id
+                await until(lambda: app.operations.show(delivery_id).disposition == "delivered")
                 await asyncio.sleep(2)
-                with contextlib.closing(sqlite3.connect(app.ledger.path)) as other:
+                with contextlib.closing(sqlite3.connect(app.ledger.path)) as observer:
                     versions = set()
-                    end = time.monotonic() + 3
-                    while time.monotonic() < end:
-                        versions.add(other.execute("PRAGMA data_version").fetchone()[0])
+                    deadline = time.monotonic() + 3
+                    while time.monotonic() < deadline:
+                        versions.add(observer.execute("PRAGMA data_version").fetchone()[0])
                         await asyncio.sleep(0.01)
                     return len(versions) - 1
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, expect
 from tests.acceptance.cli_rig import LOCAL, SECRET, ok, receiver, until
-from tests.acceptance.console_people import Hands, person, served, started
-from tests.acceptance.console_rig import UNSURE, night
+from tests.acceptance.console_people import PageDriver, launch_browser, serve_console, signed_in_page
+from tests.acceptance.console_rig import UNSURE, console_rig
 from tests.services.nginx import behind_nginx
 
 from redrive import Redrive
@@ -20,7 +20,7 @@ from redrive.recovery.preview import Selection
 
 @pytest.fixture(scope="module")
 def chromium() -> Iterator[Browser]:
-    with started() as browser:
+    with launch_browser() as browser:
         yield browser
 
 
@@ -30,11 +30,11 @@ def test_drain_a_backlog_behind_nginx_with_default_settings(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("ORDERS_SECRET", SECRET)
-    with receiver() as far, Redrive(f"sqlite:///{tmp_path}/redrive.db") as app:
+    with receiver() as endpoint, Redrive(f"sqlite:///{tmp_path}/redrive.db") as app:
         app.init()
-        Path("redrive.toml").write_text(LOCAL.format(port=far.port))
-        ok("destination", "add", "orders", far.url("/orders"), "--secret", "env:ORDERS_SECRET", "--allow-http")
-        far.answers["/orders"] = 503
+        Path("redrive.toml").write_text(LOCAL.format(port=endpoint.port))
+        ok("destination", "add", "orders", endpoint.url("/orders"), "--secret", "env:ORDERS_SECRET", "--allow-http")
+        endpoint.answers["/orders"] = 503
         with behind_nginx(tmp_path) as site, chromium.new_context(ignore_https_errors=True) as context:
             page = context.new_page()
             page.goto(f"{site.url}/sign-in/{app.tokens.create_sign_in_link('ann', Role.OPERATOR)}")
@@ -42,41 +42,43 @@ def test_drain_a_backlog_behind_nginx_with_default_settings(
 
             # Light traffic reaches a long backoff. Heavier traffic then opens the circuit breaker.
             ids = [app.publish("order.paid", {}, event_id=n).deliveries[0] for n in range(12)]
-            until(lambda: len(far.seen) >= 3 * 12)
+            until(lambda: len(endpoint.seen) >= 3 * 12)
             ids += [app.publish("order.paid", {}, event_id=n).deliveries[0] for n in range(12, 72)]
             (breaker,) = until(lambda: [scope for scope in app.limits.list() if scope.breaker == "open"])
 
-            ann = Hands(page, keyboard=False)
+            ann = PageDriver(page, keyboard=False)
             ann.press("Overview", "link")
             expect(page.locator("main")).to_contain_text("503")
             ann.press("View orders", "link")
             expect(page.get_by_role("link", name="Retry now")).to_have_count(0)
-            backoff_ends = max(app.operations.show(one).available_at for one in ids)
-            failures, far.answers["/orders"] = len(far.seen), 200
+            backoff_ends = max(app.operations.show(delivery_id).available_at for delivery_id in ids)
+            failures, endpoint.answers["/orders"] = len(endpoint.seen), 200
             ann.press("Send a test event")
             ann.press("Retry now", "link")
             ann.fill("reason", "receiver restarted")
             ann.press("Retry now")
             expect(page.get_by_role("status")).to_be_visible()
-            until(lambda: all(one.disposition == "delivered" for one in app.operations.search(limit=100).items))
+            until(lambda: all(view.disposition == "delivered" for view in app.operations.search(limit=100).items))
             page.reload()
             expect(page.locator("tbody tr")).to_have_count(0)
 
-        accepted = [headers["webhook-id"] for _, headers, _ in far.seen[failures + 1 :]]  # after the test event
+        accepted = [headers["webhook-id"] for _, headers, _ in endpoint.seen[failures + 1 :]]  # after the test event
         assert sorted(accepted) == sorted(ids)
-        starts = [app.operations.attempts(one)[-1].started_at for one in ids]
+        starts = [app.operations.attempts(delivery_id)[-1].started_at for delivery_id in ids]
         assert min(starts) < breaker.breaker_until_at
         assert max(starts) < backoff_ends
         assert app.operations.verify().problems == ()
 
 
 def test_select_rows_and_approve_a_replay_on_a_phone(chromium: Browser, tmp_path: Path) -> None:
-    with night(tmp_path / "ledger.db") as here, served(here) as address:
-        here.destination("crm")
-        here.publish(14)
-        here.work(UNSURE)
-        with person(chromium, here, address, "bob", Role.APPROVER, viewport={"width": 390, "height": 800}) as page:
-            bob = Hands(page, keyboard=False)
+    with console_rig(tmp_path / "ledger.db") as rig, serve_console(rig) as address:
+        rig.destination("crm")
+        rig.publish(14)
+        rig.work(UNSURE)
+        with signed_in_page(
+            chromium, rig, address, "bob", Role.APPROVER, viewport={"width": 390, "height": 800}
+        ) as page:
+            bob = PageDriver(page, keyboard=False)
             page.goto(f"{address}/deliveries?state=dead")
             assert {"acme", "E-14"} <= set(page.locator("tbody tr").first.inner_text().split())
             assert page.evaluate("document.documentElement.scrollWidth") == 390
@@ -92,12 +94,12 @@ def test_select_rows_and_approve_a_replay_on_a_phone(chromium: Browser, tmp_path
             page.locator("main input:visible").fill("receiver fixed")  # the only field
             bob.press("Replay 1")
             page.wait_for_url("**/redrives/rdr_*")
-            here.release()
+            rig.release()
 
-            plan = here.app.plans.create(Selection(DeadLetterFilter(tenant="acme")), reason="fixed", actor="ann")
+            plan = rig.app.plans.create(Selection(DeadLetterFilter(tenant="acme")), reason="fixed", actor="ann")
             assert plan.selected == 11
             page.goto(f"{address}/redrives/{plan.id}")
-            warning, button = (page.locator(one).bounding_box() for one in ("#duplicates", "[value=approve]"))
+            warning, button = (page.locator(selector).bounding_box() for selector in ("#duplicates", "[value=approve]"))
             assert warning is not None
             assert button is not None
             assert 0 <= button["y"] - warning["y"] - warning["height"] < 20

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from starlette.testclient import TestClient
 from tests.acceptance.cli_rig import run
-from tests.acceptance.console_rig import BUSY, HOUR, INVALID, SECOND, UNSURE, Night, night
+from tests.acceptance.console_rig import BUSY, HOUR, INVALID, SECOND, UNSURE, ConsoleRig, console_rig
 from tests.acceptance.test_console import form, link
 
 from redrive import Policy
@@ -27,74 +27,74 @@ HOLD = Policy(max_attempts=1, max_age=HOUR, on_unknown=OnUnknown.HOLD)
 
 
 @pytest.fixture
-def here(tmp_path: Path) -> Iterator[Night]:
-    with night(tmp_path / "ledger.db") as made:
-        yield made
+def testbed(tmp_path: Path) -> Iterator[ConsoleRig]:
+    with console_rig(tmp_path / "ledger.db") as rig:
+        yield rig
 
 
-def test_consent_does_not_survive_a_wider_filter(here: Night) -> None:
-    bank, shop = (here.destination(name, policy=HOLD) for name in ("bank", "shop"))
-    here.publish(3)
-    here.work(UNSURE)
-    ops = here.browser()
+def test_consent_does_not_survive_a_wider_filter(testbed: ConsoleRig) -> None:
+    bank, shop = (testbed.destination(name, policy=HOLD) for name in ("bank", "shop"))
+    testbed.publish(3)
+    testbed.work(UNSURE)
+    ops = testbed.browser()
     included = link(ops.get(f"/redrives/new?destination={bank}").text, "Include the 3")
     action, fields = form(ops.get(included).text, "Replay 3")
     fields["reason"] = "checked"
-    for other in ("all", shop):
-        assert "seen-plan" not in ops.get(included.replace(bank, other)).text
-        assert ops.post(action.replace(bank, other), data=fields).is_client_error
+    for wider in ("all", shop):
+        assert "seen-plan" not in ops.get(included.replace(bank, wider)).text
+        assert ops.post(action.replace(bank, wider), data=fields).is_client_error
     assert ops.post(action, data=fields).is_success
-    here.release()
-    assert [one.destination for one in here.app.operations.dead_letters().items] == [shop] * 3
+    testbed.release()
+    assert [dead_letter.destination for dead_letter in testbed.app.operations.dead_letters().items] == [shop] * 3
 
 
 @pytest.mark.parametrize("status", [520, 522, 524, 527, 598, 599, 521])
-def test_gateway_errors_stored_as_retryable_are_judged_by_status(here: Night, status: int) -> None:
-    here.destination("bank", policy=HOLD)
-    here.publish()
-    here.work(replace(BUSY, status=status))
+def test_gateway_errors_stored_as_retryable_are_judged_by_status(testbed: ConsoleRig, status: int) -> None:
+    testbed.destination("bank", policy=HOLD)
+    testbed.publish()
+    testbed.work(replace(BUSY, status=status))
     unknown = status != 521
-    assert here.app.plans.preview(Selection()).selected == (not unknown)
-    assert len(here.app.operations.dead_letters(DeadLetterFilter(ambiguous=True)).items) == unknown
+    assert testbed.app.plans.preview(Selection()).selected == (not unknown)
+    assert len(testbed.app.operations.dead_letters(DeadLetterFilter(ambiguous=True)).items) == unknown
 
 
 @pytest.mark.parametrize("name", ["tenant", "scope", "destination", "handler"])
 @pytest.mark.full_except("destination")
-def test_every_interface_refuses_an_empty_filter(here: Night, name: str) -> None:
+def test_every_interface_refuses_an_empty_filter(testbed: ConsoleRig, name: str) -> None:
     empty: dict[str, Any] = {name: ""}
     with pytest.raises(InvalidInput):
         Selection(DeadLetterFilter(**empty))
     for command in (["dead", "discard"], ["plan", "create"], ["replay"]):
-        ran = run(*command, f"--{name}", "", "--reason", "x", "--ledger", here.desk.url)
-        assert (ran.code, "empty" in str(ran)) == (2, True)
-    ops = here.browser()
-    here.destination("bank", policy=Policy(max_attempts=5, max_age=HOUR, base=60 * SECOND, cap=60 * SECOND))
-    (waiting,) = here.publish()
-    here.work(UNSURE)
+        result = run(*command, f"--{name}", "", "--reason", "x", "--ledger", testbed.desk.url)
+        assert (result.code, "empty" in str(result)) == (2, True)
+    ops = testbed.browser()
+    testbed.destination("bank", policy=Policy(max_attempts=5, max_age=HOUR, base=60 * SECOND, cap=60 * SECOND))
+    (waiting,) = testbed.publish()
+    testbed.work(UNSURE)
     for path in ("/redrives", "/deliveries/hold"):
         response = ops.post(f"{path}?state=waiting&doubt=1&{name}=", data={"reason": "x"})
         assert response.is_client_error
         assert "unset variable" in response.text, path
-    assert here.app.operations.show(waiting).hold != "operator"
-    api = TestClient(Api(here.app), headers={"authorization": f"Bearer {here.token('api')}"})
+    assert testbed.app.operations.show(waiting).hold != "operator"
+    api = TestClient(Api(testbed.app), headers={"authorization": f"Bearer {testbed.token('api')}"})
     response = api.post("/api/v1/dead-letters/discard", json={**empty, "status": 422, "reason": "x"})
     assert response.status_code in (400, 422)
     assert name in response.text
 
 
-def test_a_dash_selects_only_jobs_without_a_destination(here: Night) -> None:
-    here.destination("bank")
-    here.publish()
-    here.work(INVALID)
-    chosen = Selection(DeadLetterFilter(destination="-"))
-    assert chosen.as_dict()["destination"] == ""
-    assert Selection.of({"destination": ""}, ()) == chosen
-    assert here.app.plans.preview(chosen).selected == 0
+def test_a_dash_selects_only_jobs_without_a_destination(testbed: ConsoleRig) -> None:
+    testbed.destination("bank")
+    testbed.publish()
+    testbed.work(INVALID)
+    selection = Selection(DeadLetterFilter(destination="-"))
+    assert selection.as_dict()["destination"] == ""
+    assert Selection.of({"destination": ""}, ()) == selection
+    assert testbed.app.plans.preview(selection).selected == 0
 
 
 @pytest.mark.full
-def test_every_page_renders_at_every_stage_of_an_incident(here: Night) -> None:
-    ops = here.browser()
+def test_every_page_renders_at_every_stage_of_an_incident(testbed: ConsoleRig) -> None:
+    ops = testbed.browser()
     paths = [path for path in PAGES if "{" not in path]
 
     def created(prefix: str, identifier: str) -> None:
@@ -102,39 +102,39 @@ def test_every_page_renders_at_every_stage_of_an_incident(here: Night) -> None:
         paths.extend(route.format(id=identifier) for route in routes)
 
     def health() -> list[HealthLevel]:
-        here.desk.pass_time(SECOND)
+        testbed.desk.pass_time(SECOND)
         assert [path for path in paths if ops.get(path).status_code != 200] == []
-        return [one.does for one in Overview(here.app.ledger).destinations()]
+        return [destination.does for destination in Overview(testbed.app.ledger).destinations()]
 
     assert health() == []
-    bank = here.destination("bank")
-    oldest = here.publish(51)[0]
+    bank = testbed.destination("bank")
+    oldest = testbed.publish(51)[0]
     created("/destinations", bank)
     created("/deliveries", oldest)
     assert health() == [HealthLevel.WORKS]
-    here.work(INVALID)
+    testbed.work(INVALID)
     assert health() == [HealthLevel.FAILS]
     ops.post(f"/destinations/{bank}/pause", data={"reason": "failing"})
     assert health() == [HealthLevel.PAUSED]
     action, fields = form(ops.get(f"/destinations/{bank}").text, "Resume")
     ops.post(action, data={**fields, "reason": "fixed"})
-    plan = here.app.plans.create(Selection(deliveries=(oldest,)), reason="fixed")
+    plan = testbed.app.plans.create(Selection(deliveries=(oldest,)), reason="fixed")
     created("/redrives", plan.id)
     assert health() == [HealthLevel.FAILS]
-    here.app.releases.start(plan.id)
+    testbed.app.releases.start(plan.id)
     assert health() == [HealthLevel.FAILS]
-    here.release()
+    testbed.release()
     assert health() == [HealthLevel.WORKS]
-    created("/redrives", here.app.plans.create(Selection(), reason="the rest, awaiting approval").id)
+    created("/redrives", testbed.app.plans.create(Selection(), reason="the rest, awaiting approval").id)
     assert health() == [HealthLevel.WORKS]
 
 
-def test_a_large_pending_plan_does_not_hide_a_recovery(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_large_pending_plan_does_not_hide_a_recovery(testbed: ConsoleRig, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("redrive.insight.overview._HISTORY", 50)
-    here.destination("bank")
-    oldest = here.publish(51)[0]
-    here.work(INVALID)
-    here.app.releases.start(here.app.plans.create(Selection(deliveries=(oldest,)), reason="fixed").id)
-    here.release()
-    here.app.plans.create(Selection(), reason="the rest")
-    assert [one.does for one in Overview(here.app.ledger).destinations()] == [HealthLevel.WORKS]
+    testbed.destination("bank")
+    oldest = testbed.publish(51)[0]
+    testbed.work(INVALID)
+    testbed.app.releases.start(testbed.app.plans.create(Selection(deliveries=(oldest,)), reason="fixed").id)
+    testbed.release()
+    testbed.app.plans.create(Selection(), reason="the rest")
+    assert [destination.does for destination in Overview(testbed.app.ledger).destinations()] == [HealthLevel.WORKS]

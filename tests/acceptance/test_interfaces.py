@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from tests.acceptance.cli_rig import ok
-from tests.acceptance.console_rig import BUSY, HOUR, INVALID, UNSURE, Night, night
+from tests.acceptance.console_rig import BUSY, HOUR, INVALID, UNSURE, ConsoleRig, console_rig
 
 from redrive.api import Api
 from redrive.client import Client
@@ -21,30 +21,30 @@ from redrive.recovery.preview import Selection
 
 
 @pytest.fixture
-def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Night]:
-    with night(tmp_path / "ledger.db") as made:
-        monkeypatch.setenv("REDRIVE_LEDGER", made.desk.url)
+def testbed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ConsoleRig]:
+    with console_rig(tmp_path / "ledger.db") as rig:
+        monkeypatch.setenv("REDRIVE_LEDGER", rig.desk.url)
         monkeypatch.setenv("REDRIVE_ENVIRONMENT", "test")
-        made.destination("crm")
-        yield made
+        rig.destination("crm")
+        yield rig
 
 
 @pytest.fixture
-def client(here: Night) -> Iterator[Client]:
-    server = AsgiServer(Api(here.app), "127.0.0.1", 0, only=True)
-    with Client(server.address, here.token("ada")) as made:
-        yield made
+def client(testbed: ConsoleRig) -> Iterator[Client]:
+    server = AsgiServer(Api(testbed.app), "127.0.0.1", 0, only=True)
+    with Client(server.address, testbed.token("ada")) as api_client:
+        yield api_client
     server.close()
 
 
-def test_every_interface_selects_the_same_deliveries(here: Night, client: Client) -> None:
-    (early,) = here.publish()
-    here.work(INVALID)
-    (slow,) = here.publish()  # accepted before the boundary and dead-lettered after it
-    boundary = here.desk.now + HOUR
-    here.desk.pass_time(2 * HOUR)
-    (late,) = here.publish()
-    here.work(BUSY)
+def test_every_interface_selects_the_same_deliveries(testbed: ConsoleRig, client: Client) -> None:
+    (early,) = testbed.publish()
+    testbed.work(INVALID)
+    (slow,) = testbed.publish()  # accepted before the boundary and dead-lettered after it
+    boundary = testbed.desk.now + HOUR
+    testbed.desk.pass_time(2 * HOUR)
+    (late,) = testbed.publish()
+    testbed.work(BUSY)
     cases: dict[str, tuple[Any, set[str]]] = {
         "accepted_since": (boundary, {late}),
         "accepted_until": (boundary, {early, slow}),
@@ -57,13 +57,15 @@ def test_every_interface_selects_the_same_deliveries(here: Night, client: Client
         "generation": (1, set()),
         "destination": ("", set()),
     }
-    browser, parameters = here.browser(), {one.name: one for one in PARAMETERS}
+    browser, parameters = testbed.browser(), {spec.name: spec for spec in PARAMETERS}
     for name, (value, expected) in cases.items():
         parameter = parameters[name]
         fields, encoded = {parameter.field: value}, parameter.encode(value)
-        for operations in (here.app.operations, client.operations):
-            assert {one.id for one in operations.search(DeliveryFilter(**fields)).items} == expected, name
-            assert {one.delivery for one in operations.dead_letters(DeadLetterFilter(**fields)).items} == expected, name
+        for operations in (testbed.app.operations, client.operations):
+            assert {view.id for view in operations.search(DeliveryFilter(**fields)).items} == expected, name
+            assert {
+                dead_letter.delivery for dead_letter in operations.dead_letters(DeadLetterFilter(**fields)).items
+            } == expected, name
         for group, tab in (("delivery", "all"), ("dead", "dead")):
             page = browser.get("/deliveries", params={"state": tab, name: encoded}).text
             assert f'name="{name}"' in page
@@ -78,9 +80,9 @@ def test_help_names_the_time_that_since_compares(group: str, time: str) -> None:
     assert time in ok(group, "list", "--help").out.rpartition("--since")[2].partition("--until")[0]
 
 
-def test_client_rejects_a_filter_that_it_cannot_send(here: Night, client: Client) -> None:
-    here.publish()
-    here.work(INVALID)
+def test_client_rejects_a_filter_that_it_cannot_send(testbed: ConsoleRig, client: Client) -> None:
+    testbed.publish()
+    testbed.work(INVALID)
     with pytest.raises(InvalidInput):
         client.dead_letters.discard(
             Selection(DeadLetterFilter(tenant="acme", event_types=["other.*"])), reason="test data"
@@ -88,10 +90,12 @@ def test_client_rejects_a_filter_that_it_cannot_send(here: Night, client: Client
     assert len(client.operations.dead_letters().items) == 1
 
 
-def test_every_interface_names_the_operator_who_confirmed_the_effect(here: Night, client: Client) -> None:
-    (delivery,) = here.publish()
-    here.work(UNSURE)
-    page = here.browser("grace").post(f"/deliveries/{delivery}/settle", data={"effect": "applied", "reason": "in log"})
+def test_every_interface_names_the_operator_who_confirmed_the_effect(testbed: ConsoleRig, client: Client) -> None:
+    (delivery,) = testbed.publish()
+    testbed.work(UNSURE)
+    page = testbed.browser("grace").post(
+        f"/deliveries/{delivery}/settle", data={"effect": "applied", "reason": "in log"}
+    )
     for text in (
         page.text,
         client.insight.why(delivery).text,

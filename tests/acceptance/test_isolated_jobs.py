@@ -67,10 +67,10 @@ def app(url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[R
     monkeypatch.setenv("REDRIVE_LEDGER", url)
     monkeypatch.setenv("REDRIVE_ENVIRONMENT", "test")
     Path("shop.py").write_text(SHOP)
-    with runpy.run_path("shop.py")["app"] as made:
-        made.init()
-        yield made
-        assert verify(made.ledger).problems == ()
+    with runpy.run_path("shop.py")["app"] as application:
+        application.init()
+        yield application
+        assert verify(application.ledger).problems == ()
 
 
 @contextmanager

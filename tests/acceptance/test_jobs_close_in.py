@@ -17,19 +17,19 @@ from tests.acceptance.engine_support import (
     FAST,
     ONCE,
     assert_verified,
+    attempt_outcomes,
     attempts,
     drain,
-    make,
+    make_app,
     query,
-    seen,
-    tries,
+    show_delivery,
 )
 
 from redrive import Context, InvalidInput, Redrive
 from redrive.worker.jobs import LeaseLost
 from redrive.worker.settings import WorkerSettings
 
-WAYS = ["sqlite3", "sqlite3 BEGIN", "Connection", "Session", "AsyncConnection", "AsyncSession"]
+CONNECTION_KINDS = ["sqlite3", "sqlite3 BEGIN", "Connection", "Session", "AsyncConnection", "AsyncSession"]
 INSERT = "INSERT INTO effect (fence) VALUES (:fence)"
 
 
@@ -43,19 +43,19 @@ def effects(app: Redrive) -> list[int]:
 
 @contextlib.contextmanager
 def with_effects(folder: Path, **options: Any) -> Iterator[Redrive]:
-    with make(folder, **options) as app:
+    with make_app(folder, **options) as app:
         with contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
             conn.execute("CREATE TABLE effect (fence INTEGER)")
         yield app
 
 
-def effect_in(app: Redrive, way: str, *, no_op: bool = False, after: Any = None) -> Any:
+def close_in_handler(app: Redrive, kind: str, *, no_op: bool = False, after: Any = None) -> Any:
     """A handler that inserts a row and closes in one transaction; ``after(context)`` runs before the commit."""
     path = app.ledger.path
 
     def sync(context: Context, payload: Any) -> None:
-        if way.startswith("sqlite3"):
-            level: Any = None if way.endswith("BEGIN") else "DEFERRED"
+        if kind.startswith("sqlite3"):
+            level: Any = None if kind.endswith("BEGIN") else "DEFERRED"
             with contextlib.closing(sqlite3.connect(path, isolation_level=level)) as conn:
                 if level is None:
                     conn.execute("BEGIN IMMEDIATE")
@@ -71,7 +71,7 @@ def effect_in(app: Redrive, way: str, *, no_op: bool = False, after: Any = None)
             return
         engine = sa.create_engine(f"sqlite:///{path}")
         try:
-            with Session(engine) if way == "Session" else engine.connect() as connection, connection.begin():
+            with Session(engine) if kind == "Session" else engine.connect() as connection, connection.begin():
                 connection.execute(sa.text(INSERT), {"fence": context.fence})
                 context.complete_in(connection, no_op=no_op)
                 if after:
@@ -83,7 +83,7 @@ def effect_in(app: Redrive, way: str, *, no_op: bool = False, after: Any = None)
         engine = create_async_engine(f"sqlite+aiosqlite:///{path}")
         try:
             async with (
-                AsyncSession(engine) if way == "AsyncSession" else engine.connect() as connection,
+                AsyncSession(engine) if kind == "AsyncSession" else engine.connect() as connection,
                 connection.begin(),
             ):
                 await connection.execute(sa.text(INSERT), {"fence": context.fence})
@@ -93,63 +93,63 @@ def effect_in(app: Redrive, way: str, *, no_op: bool = False, after: Any = None)
         finally:
             await engine.dispose()
 
-    return asynchronous if way.startswith("Async") else sync
+    return asynchronous if kind.startswith("Async") else sync
 
 
 @pytest.mark.promise("close-in-transaction")
-@pytest.mark.parametrize("way", WAYS)
-def test_effect_and_outcome_commit_together(tmp_path: Path, way: str) -> None:
+@pytest.mark.parametrize("kind", CONNECTION_KINDS)
+def test_effect_and_outcome_commit_together(tmp_path: Path, kind: str) -> None:
     with with_effects(tmp_path) as app:
-        inside: list[tuple[Any, Any]] = []
+        observed: list[tuple[Any, Any]] = []
 
-        def look(context: Context) -> None:
+        def observe(context: Context) -> None:
             # From another connection nothing is there before the commit: neither the effect nor the outcome.
-            inside.append((effects(app), query(app, "SELECT disposition FROM delivery_state")))
+            observed.append((effects(app), query(app, "SELECT disposition FROM delivery_state")))
 
-        app.handler("job", policy=ONCE)(effect_in(app, way, after=look))
+        app.handler("job", policy=ONCE)(close_in_handler(app, kind, after=observe))
         job = app.enqueue("job", key=1)
         drain(app)
-        assert inside == [([], [(1,)])]
+        assert observed == [([], [(1,)])]
         assert effects(app) == [1]
         (attempt,) = attempts(app, job.delivery_id)
         assert (attempt.outcome, attempt.category, attempt.flags) == ("delivered", "ok", ("closed_in_handler",))
-        assert seen(app, job.delivery_id).disposition == "delivered"
+        assert show_delivery(app, job.delivery_id).disposition == "delivered"
         assert_verified(app)
 
 
 @pytest.mark.promise("close-in-transaction")
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("kind", CONNECTION_KINDS)
 @pytest.mark.full_except("sqlite3")
-def test_effect_and_outcome_are_rolled_back_together(tmp_path: Path, way: str) -> None:
+def test_effect_and_outcome_are_rolled_back_together(tmp_path: Path, kind: str) -> None:
     with with_effects(tmp_path) as app:
 
         def fail_first(context: Context) -> None:
             if context.attempt == 1:
                 raise Abort
 
-        app.handler("job", policy=FAST)(effect_in(app, way, after=fail_first))
+        app.handler("job", policy=FAST)(close_in_handler(app, kind, after=fail_first))
         job = app.enqueue("job", key=1)
         drain(app)
         assert effects(app) == [2]
-        assert tries(app, job.delivery_id) == [("retryable", "handler_error"), ("delivered", "ok")]
+        assert attempt_outcomes(app, job.delivery_id) == [("retryable", "handler_error"), ("delivered", "ok")]
         assert_verified(app)
 
 
-def test_close_in_can_say_that_there_was_nothing_to_do(tmp_path: Path) -> None:
+def test_close_in_can_record_a_no_op(tmp_path: Path) -> None:
     with with_effects(tmp_path) as app:
-        app.handler("job", policy=ONCE)(effect_in(app, "sqlite3", no_op=True))
+        app.handler("job", policy=ONCE)(close_in_handler(app, "sqlite3", no_op=True))
         job = app.enqueue("job", key=1)
         drain(app)
-        assert tries(app, job.delivery_id) == [("no_op", "nothing_to_do")]
+        assert attempt_outcomes(app, job.delivery_id) == [("no_op", "nothing_to_do")]
         assert_verified(app)
 
 
 @pytest.mark.promise("close-in-transaction")
-@pytest.mark.parametrize("way", ["sqlite3", "AsyncConnection"])
+@pytest.mark.parametrize("kind", ["sqlite3", "AsyncConnection"])
 @pytest.mark.full_except("sqlite3")
-def test_what_a_handler_raises_after_the_commit_changes_nothing(tmp_path: Path, way: str) -> None:
+def test_exception_after_the_commit_does_not_change_the_outcome(tmp_path: Path, kind: str) -> None:
     with with_effects(tmp_path) as app:
-        inner = effect_in(app, way)
+        inner = close_in_handler(app, kind)
 
         async def asynchronous(context: Context, payload: Any) -> None:
             await inner(context, payload)
@@ -159,10 +159,10 @@ def test_what_a_handler_raises_after_the_commit_changes_nothing(tmp_path: Path, 
             inner(context, payload)
             raise Abort
 
-        app.handler("job", policy=FAST)(asynchronous if way.startswith("Async") else sync)
+        app.handler("job", policy=FAST)(asynchronous if kind.startswith("Async") else sync)
         job = app.enqueue("job", key=1)
         drain(app)
-        assert tries(app, job.delivery_id) == [("delivered", "ok")]
+        assert attempt_outcomes(app, job.delivery_id) == [("delivered", "ok")]
         assert query(app, "SELECT count(*) FROM transition") == [(0,)]
 
 
@@ -178,23 +178,26 @@ def test_a_close_in_that_is_never_committed_is_not_delivered(tmp_path: Path) -> 
                 if context.attempt == 2:
                     conn.commit()
 
-        it = app.enqueue("job", key=1)
+        enqueued = app.enqueue("job", key=1)
         drain(app)
-        assert tries(app, it.delivery_id) == [("retryable", "handler_error"), ("delivered", "ok")]
+        assert attempt_outcomes(app, enqueued.delivery_id) == [("retryable", "handler_error"), ("delivered", "ok")]
         assert effects(app) == [2]
         assert_verified(app)
 
 
 @pytest.mark.promise("close-in-fenced")
-@pytest.mark.parametrize("way", ["sqlite3", "Session", "AsyncConnection"])
-def test_close_in_under_a_lease_that_was_taken_over_raises_and_keeps_nothing(tmp_path: Path, way: str) -> None:
+@pytest.mark.parametrize("kind", ["sqlite3", "Session", "AsyncConnection"])
+def test_close_in_under_a_lease_that_was_taken_over_raises_and_keeps_nothing(tmp_path: Path, kind: str) -> None:
     """The first holder comes back after its lease was reaped and the work was done by somebody else."""
-    one = WorkerSettings(slots=1)  # busy with the first attempt, so that it cannot take the second
+    single_slot = WorkerSettings(slots=1)  # busy with the first attempt, so that it cannot take the second
     # What has run out is lost for it long before the first worker's next heartbeat, which comes after ten seconds.
-    hasty = WorkerSettings(reap_s=0.05, lease_s=2)
-    with with_effects(tmp_path, worker=one) as app, make(tmp_path, init=False, worker=hasty) as other:
+    fast_reaper = WorkerSettings(reap_s=0.05, lease_s=2)
+    with (
+        with_effects(tmp_path, worker=single_slot) as app,
+        make_app(tmp_path, init=False, worker=fast_reaper) as other_app,
+    ):
         lost: list[LeaseLost] = []
-        inner = effect_in(app, way)
+        inner = close_in_handler(app, kind)
 
         def overtake(context: Context) -> None:
             """Expire the lease and have the other worker do the work, as after a long stop of this process."""
@@ -202,13 +205,13 @@ def test_close_in_under_a_lease_that_was_taken_over_raises_and_keeps_nothing(tmp
             with contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
                 conn.execute("UPDATE delivery_state SET leased_until = 0")
                 conn.commit()
-            drain(other)
+            drain(other_app)
 
         @app.handler("job", policy=FAST)
         async def job(context: Context, payload: Any) -> None:
             await asyncio.to_thread(overtake, context)
             try:
-                if way.startswith("Async"):
+                if kind.startswith("Async"):
                     await inner(context, payload)
                 else:
                     await asyncio.to_thread(inner, context, payload)
@@ -216,12 +219,12 @@ def test_close_in_under_a_lease_that_was_taken_over_raises_and_keeps_nothing(tmp
                 lost.append(exc)
                 raise
 
-        other.handler("job")(effect_in(other, "sqlite3"))
-        it = app.enqueue("job", key=1)
+        other_app.handler("job")(close_in_handler(other_app, "sqlite3"))
+        enqueued = app.enqueue("job", key=1)
         drain(app)
         assert [(exc.code, exc.exit_status) for exc in lost] == [("lease_lost", 6)]
         assert effects(app) == [2]
-        assert tries(app, it.delivery_id) == [("unknown", "worker_lost"), ("delivered", "ok")]
+        assert attempt_outcomes(app, enqueued.delivery_id) == [("unknown", "worker_lost"), ("delivered", "ok")]
         assert_verified(app)
 
 
@@ -240,10 +243,10 @@ def test_close_in_on_another_database_is_refused_and_nothing_is_recorded(tmp_pat
                     errors.append(exc)
                     raise
 
-        it = app.enqueue("job", key=1)
+        enqueued = app.enqueue("job", key=1)
         drain(app)
         assert [exc.param for exc in errors] == ["connection"]
-        assert tries(app, it.delivery_id) == [("retryable", "handler_error")]
+        assert attempt_outcomes(app, enqueued.delivery_id) == [("retryable", "handler_error")]
 
 
 @pytest.mark.promise("close-in-fenced")
@@ -258,6 +261,6 @@ def test_closing_twice_in_one_transaction_is_lease_lost(tmp_path: Path) -> None:
                     context.complete_in(conn)
                 conn.commit()
 
-        it = app.enqueue("job", key=1)
+        enqueued = app.enqueue("job", key=1)
         drain(app)
-        assert tries(app, it.delivery_id) == [("delivered", "ok")]
+        assert attempt_outcomes(app, enqueued.delivery_id) == [("delivered", "ok")]

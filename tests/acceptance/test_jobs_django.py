@@ -10,13 +10,13 @@ from typing import Any
 import psycopg
 import pytest
 from tests.acceptance.cli_rig import until
-from tests.acceptance.engine_support import FAST, drain, make, tries
+from tests.acceptance.engine_support import FAST, attempt_outcomes, drain, make_app
 from tests.acceptance.postgres_callers import django_connection
 
 from redrive import WorkerSettings
 
 
-def count(database: str) -> int:
+def connection_count(database: str) -> int:
     """How many connections there are to the database beside the one that asks."""
     with psycopg.connect(database) as conn:
         row = conn.execute(
@@ -33,7 +33,7 @@ def test_jobs_go_on_after_a_lost_connection(tmp_path: Path, database: str, kind:
     """Without a renewal every later job in that thread fails: the connection is already closed."""
     from asgiref.sync import sync_to_async
 
-    with django_connection(database) as connection, make(tmp_path, worker=WorkerSettings(threads=1)) as app:
+    with django_connection(database) as connection, make_app(tmp_path, worker=WorkerSettings(threads=1)) as app:
 
         def sync(context: Any, payload: Any) -> None:
             with connection.cursor() as cursor:
@@ -47,9 +47,9 @@ def test_jobs_go_on_after_a_lost_connection(tmp_path: Path, database: str, kind:
         jobs = [app.enqueue("job", number, key=number).delivery_id for number in (0, 1, 2, 3)]
         for job in jobs:
             drain(app)
-            assert tries(app, job)[-1] == ("delivered", "ok")
-        assert len(tries(app, jobs[1])) == 2
-        until(lambda: count(database) == 0)
+            assert attempt_outcomes(app, job)[-1] == ("delivered", "ok")
+        assert len(attempt_outcomes(app, jobs[1])) == 2
+        until(lambda: connection_count(database) == 0)
 
 
 @pytest.mark.promise("job-django-connections")
@@ -59,7 +59,7 @@ def test_many_async_jobs_share_few_connections_without_closing_each_others_curso
     from asgiref.sync import sync_to_async
 
     backends: list[int] = []
-    with django_connection(database) as connection, make(tmp_path, worker=WorkerSettings()) as app:
+    with django_connection(database) as connection, make_app(tmp_path, worker=WorkerSettings()) as app:
         all_reading = asyncio.Barrier(40)
 
         def open_cursor() -> Any:
@@ -78,9 +78,9 @@ def test_many_async_jobs_share_few_connections_without_closing_each_others_curso
 
         jobs = [app.enqueue("job", rows, key=rows).delivery_id for rows in range(1, 41)]
         drain(app)
-        assert [tries(app, job) for job in jobs] == [[("delivered", "ok")]] * 40
+        assert [attempt_outcomes(app, job) for job in jobs] == [[("delivered", "ok")]] * 40
         assert len(set(backends)) == 16
-        until(lambda: count(database) == 0)
+        until(lambda: connection_count(database) == 0)
 
 
 @pytest.mark.full
@@ -89,7 +89,7 @@ def test_a_transaction_left_open_does_not_affect_later_jobs(tmp_path: Path, data
     from asgiref.sync import sync_to_async
     from django.db import transaction
 
-    with django_connection(database) as connection, make(tmp_path, worker=WorkerSettings(slots=1)) as app:
+    with django_connection(database) as connection, make_app(tmp_path, worker=WorkerSettings(slots=1)) as app:
 
         def sync(context: Any, payload: Any) -> None:
             assert not connection.in_atomic_block
@@ -101,27 +101,27 @@ def test_a_transaction_left_open_does_not_affect_later_jobs(tmp_path: Path, data
         app.handler("job", policy=FAST)(sync if kind == "sync" else asynchronous)
         jobs = [app.enqueue("job", key=number).delivery_id for number in range(3)]
         drain(app)
-        assert [tries(app, job) for job in jobs] == [[("delivered", "ok")]] * 3
-        until(lambda: count(database) == 0)
+        assert [attempt_outcomes(app, job) for job in jobs] == [[("delivered", "ok")]] * 3
+        until(lambda: connection_count(database) == 0)
 
 
 @pytest.mark.promise("job-django-connections", "job-few-threads")
 @pytest.mark.full
 def test_a_worker_on_defaults_opens_few_connections_and_leaves_none(tmp_path: Path, database: str) -> None:
     """PostgreSQL takes 100 in all, and a worker for each of its slots took them."""
-    most: list[int] = []
-    with django_connection(database) as connection, make(tmp_path, worker=WorkerSettings()) as app:
+    connection_counts: list[int] = []
+    with django_connection(database) as connection, make_app(tmp_path, worker=WorkerSettings()) as app:
 
         @app.handler("job")
         def job(context: Any, payload: Any) -> None:
             with connection.cursor() as cursor:
                 cursor.execute("SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()")
-                most.append(cursor.fetchone()[0])
+                connection_counts.append(cursor.fetchone()[0])
                 time.sleep(0.02)
 
         for number in range(150):
             app.enqueue("job", key=number)
         drain(app)
-        assert len(most) == 150
-        assert 1 < max(most) <= 16
-        assert count(database) == 0
+        assert len(connection_counts) == 150
+        assert 1 < max(connection_counts) <= 16
+        assert connection_count(database) == 0

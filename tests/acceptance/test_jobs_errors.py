@@ -8,12 +8,21 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.acceptance.engine_support import FAST, assert_verified, attempts, dead, drain, make, seen, tries
+from tests.acceptance.engine_support import (
+    FAST,
+    assert_verified,
+    attempt_outcomes,
+    attempts,
+    dead_letters,
+    drain,
+    make_app,
+    show_delivery,
+)
 from tests.wording import mentions
 from typer.testing import CliRunner
 
 from redrive import Permanent, Retry
-from redrive.cli.main import app as command
+from redrive.cli.main import app as cli_app
 
 
 class Declined(Exception):
@@ -26,7 +35,7 @@ class NoSuchAddress(Permanent):
 
 @pytest.mark.promise("job-error-class", "job-other-exceptions")
 @pytest.mark.parametrize(
-    ("error", "kept", "effect"),
+    ("error", "stored_error", "effect"),
     [
         (KeyError("4111111111111111"), "KeyError", "in_doubt"),
         (Declined("4111111111111111"), f"{__name__}.Declined", "in_doubt"),
@@ -38,9 +47,9 @@ class NoSuchAddress(Permanent):
     ids=lambda value: type(value).__name__ if isinstance(value, Exception) else "",
 )
 def test_the_class_of_an_exception_is_kept_and_its_message_is_not(
-    tmp_path: Path, error: Exception, kept: str | None, effect: str
+    tmp_path: Path, error: Exception, stored_error: str | None, effect: str
 ) -> None:
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
 
         @app.handler("charge", policy=FAST, outcomes={OSError: Retry()})
         def charge(context: Any, payload: Any) -> None:
@@ -48,21 +57,25 @@ def test_the_class_of_an_exception_is_kept_and_its_message_is_not(
 
         job = app.enqueue("charge", key=1).delivery_id
         drain(app)
-        assert {attempt.error for attempt in attempts(app, job)} == {kept}
-        (letter,) = dead(app)
-        view = seen(app, job)
-        assert (letter.last_error, letter.effect, letter.ambiguous) == (kept, effect, effect == "in_doubt")
-        assert (view.last_error, view.effect, view.ambiguous) == (kept, effect, effect == "in_doubt")
+        assert {attempt.error for attempt in attempts(app, job)} == {stored_error}
+        (dead_letter,) = dead_letters(app)
+        view = show_delivery(app, job)
+        assert (dead_letter.last_error, dead_letter.effect, dead_letter.ambiguous) == (
+            stored_error,
+            effect,
+            effect == "in_doubt",
+        )
+        assert (view.last_error, view.effect, view.ambiguous) == (stored_error, effect, effect == "in_doubt")
     assert b"4111111111111111" not in (tmp_path / "ledger.db").read_bytes()
 
 
 @pytest.mark.promise("job-error-class", "effect-judged", "earlier-programs")
-def test_every_face_says_what_was_raised_and_that_it_may_have_acted(
+def test_cli_views_show_the_exception_class_and_possible_side_effects(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A handler that charged a card and then raised KeyError: nobody may be told that it did nothing."""
     monkeypatch.chdir(tmp_path)
-    with make(tmp_path, name="redrive.db") as app:
+    with make_app(tmp_path, name="redrive.db") as app:
 
         @app.handler("charge", policy=FAST)
         def charge(context: Any, payload: Any) -> None:
@@ -71,39 +84,39 @@ def test_every_face_says_what_was_raised_and_that_it_may_have_acted(
         job = app.enqueue("charge", key=1).delivery_id
         drain(app)
 
-    def say(*arguments: str) -> str:
-        result = CliRunner().invoke(command, list(arguments), catch_exceptions=False)
+    def cli_output(*arguments: str) -> str:
+        result = CliRunner().invoke(cli_app, list(arguments), catch_exceptions=False)
         assert result.exit_code == 0, result.output
         return " ".join(result.stdout.split())
 
     for view in (("delivery", "timeline", job), ("delivery", "show", job), ("dead", "show", job)):
-        assert mentions(say(*view), "handler_error (KeyError)", "handler charge")
-        assert mentions(say(*view), "attempts 1, 2, 3 may", "handler charge")
-        assert "no attempt can" not in say(*view)
-    listed, dead = say("delivery", "list"), say("dead", "list")
+        assert mentions(cli_output(*view), "handler_error (KeyError)", "handler charge")
+        assert mentions(cli_output(*view), "attempts 1, 2, 3 may", "handler charge")
+        assert "no attempt can" not in cli_output(*view)
+    listed, dead = cli_output("delivery", "list"), cli_output("dead", "list")
     assert listed.startswith("DELIVERY STATE TRIES LAST WHAT TO TENANT SCOPE WHEN UTC "), "the columns of 0.3.0"
     assert f" {job} dead 3/3 handler_error charge 1 - default - accepted " in listed
     assert listed.endswith(" in_doubt KeyError")
     assert dead.startswith("DELIVERY GEN CAUSE LAST TRIES WHAT TO TENANT SCOPE DIED UTC "), "the columns of 0.3.0"
     assert f" {job} 0 attempts_exhausted handler_error 3 charge - default - " in dead
     assert " in_doubt KeyError " in dead
-    for found in (
-        say("dead", "list", "-o", "json"),
-        say("delivery", "list", "-o", "json"),
-        say("delivery", "show", job, "-o", "json"),
+    for output in (
+        cli_output("dead", "list", "-o", "json"),
+        cli_output("delivery", "list", "-o", "json"),
+        cli_output("delivery", "show", job, "-o", "json"),
     ):
-        assert '"ambiguous": true' in found
-        assert '"effect": "in_doubt"' in found
-        assert '"last_error": "KeyError"' in found
-    assert job in say("dead", "list", "--ambiguous")
-    assert job not in say("dead", "list", "--not-ambiguous")
+        assert '"ambiguous": true' in output
+        assert '"effect": "in_doubt"' in output
+        assert '"last_error": "KeyError"' in output
+    assert job in cli_output("dead", "list", "--ambiguous")
+    assert job not in cli_output("dead", "list", "--not-ambiguous")
 
 
 @pytest.mark.promise("unknown-confirm", "effect-judged")
-def test_a_confirm_function_is_asked_after_an_exception_too(tmp_path: Path) -> None:
+def test_confirm_function_is_also_called_after_an_exception(tmp_path: Path) -> None:
     """The card was charged, and then the handler raised: running it again would charge it twice."""
     charged: list[int] = []
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
 
         @app.handler("charge", policy=FAST, unknown="confirm", confirm=lambda context, payload: bool(charged))
         def charge(context: Any, payload: Any) -> None:
@@ -114,13 +127,13 @@ def test_a_confirm_function_is_asked_after_an_exception_too(tmp_path: Path) -> N
         job = app.enqueue("charge", 1, key=1).delivery_id
         drain(app)
         assert charged == [1]
-        assert tries(app, job) == [("retryable", "handler_error"), ("delivered", "confirmed")]
+        assert attempt_outcomes(app, job) == [("retryable", "handler_error"), ("delivered", "confirmed")]
         assert_verified(app)
 
 
 @pytest.mark.promise("job-dead-letter-told")
 def test_the_log_names_the_delivery_of_a_traceback(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
 
         @app.handler("charge", policy=FAST)
         async def charge(context: Any, payload: Any) -> None:

@@ -14,15 +14,15 @@ from tests.acceptance.engine_support import (
     FAST,
     ONCE,
     assert_verified,
+    attempt_outcomes,
     attempts,
-    dead,
+    dead_letters,
     drain,
-    make,
+    make_app,
     query,
-    seen,
-    tries,
+    running_worker,
+    show_delivery,
     until,
-    working,
 )
 
 from redrive import Context, NoOp, Permanent, Policy, Retry, Unknown
@@ -32,15 +32,15 @@ from redrive.worker.settings import WorkerSettings
 
 def outcome_of(folder: Path, function: Any, policy: Policy = ONCE, **options: Any) -> tuple[str, list[tuple[str, str]]]:
     """How one delivery ended: its disposition and its attempts."""
-    with make(folder) as app:
+    with make_app(folder) as app:
         app.handler("job", policy=policy, **options)(function)
         job = app.enqueue("job", {"n": 1}, key=1)
         drain(app)
         assert_verified(app)
-        return seen(app, job.delivery_id).disposition, tries(app, job.delivery_id)
+        return show_delivery(app, job.delivery_id).disposition, attempt_outcomes(app, job.delivery_id)
 
 
-def raiser(kind: str, error: BaseException | type[BaseException]) -> Any:
+def raising_handler(kind: str, error: BaseException | type[BaseException]) -> Any:
     if kind == "sync":
 
         def sync(context: Context, payload: Any) -> None:
@@ -54,34 +54,34 @@ def raiser(kind: str, error: BaseException | type[BaseException]) -> Any:
     return asynchronous
 
 
-both = pytest.mark.parametrize("kind", ["async", "sync"])
+async_and_sync = pytest.mark.parametrize("kind", ["async", "sync"])
 
 
 @pytest.mark.promise("worker-sync-in-threads", "job-async-and-sync")
 def test_async_and_sync_handlers_receive_the_payload(tmp_path: Path) -> None:
-    got: dict[str, Any] = {}
-    with make(tmp_path) as app:
+    received: dict[str, Any] = {}
+    with make_app(tmp_path) as app:
 
         @app.handler("a")
         async def a(context: Context, payload: Any) -> None:
-            got["a"] = (payload, threading.current_thread() is threading.main_thread())
+            received["a"] = (payload, threading.current_thread() is threading.main_thread())
 
         @app.handler("s")
         def s(context: Context, payload: Any) -> None:
-            got["s"] = (payload, threading.current_thread() is threading.main_thread())
+            received["s"] = (payload, threading.current_thread() is threading.main_thread())
 
         payload = {"text": "grüße\u0000", "n": [1, 2.5, None, True]}
         jobs = [app.enqueue(name, payload, key=1) for name in ("a", "s")]
         drain(app)
-        assert got == {"a": (payload, True), "s": (payload, False)}
-        assert [seen(app, job.delivery_id).disposition for job in jobs] == ["delivered", "delivered"]
+        assert received == {"a": (payload, True), "s": (payload, False)}
+        assert [show_delivery(app, job.delivery_id).disposition for job in jobs] == ["delivered", "delivered"]
         assert_verified(app)
 
 
 @pytest.mark.promise("outcome-total", "job-signals", "job-other-exceptions")
-@both
+@async_and_sync
 @pytest.mark.parametrize(
-    ("error", "ends", "attempt"),
+    ("error", "final_state", "attempt"),
     [
         (NoOp, "no_op", ("no_op", "nothing_to_do")),
         (Permanent("policy"), "dead", ("permanent", "policy")),
@@ -98,29 +98,29 @@ def test_async_and_sync_handlers_receive_the_payload(tmp_path: Path) -> None:
 )
 @pytest.mark.full_except("Permanent--0-async")
 def test_each_signal_has_its_outcome(
-    tmp_path: Path, kind: str, error: Any, ends: str, attempt: tuple[str, str]
+    tmp_path: Path, kind: str, error: Any, final_state: str, attempt: tuple[str, str]
 ) -> None:
-    assert outcome_of(tmp_path, raiser(kind, error)) == (ends, [attempt])
+    assert outcome_of(tmp_path, raising_handler(kind, error)) == (final_state, [attempt])
 
 
 @pytest.mark.promise("outcome-total", "worker-raising-row")
-@both
+@async_and_sync
 @pytest.mark.parametrize("error", [SystemExit(3), GeneratorExit(), asyncio.CancelledError()], ids=repr)
-def test_what_is_not_an_exception_ends_one_attempt_and_not_the_worker(
+def test_base_exception_fails_the_attempt_without_stopping_the_worker(
     tmp_path: Path, kind: str, error: BaseException
 ) -> None:
-    with make(tmp_path) as app:
-        app.handler("bad", policy=FAST)(raiser(kind, error))
+    with make_app(tmp_path) as app:
+        app.handler("bad", policy=FAST)(raising_handler(kind, error))
 
         @app.handler("good")
         async def good(context: Context, payload: Any) -> None:
             pass
 
         bad = app.enqueue("bad", key=1)
-        fine = [app.enqueue("good", key=n) for n in range(5)]
+        good_jobs = [app.enqueue("good", key=n) for n in range(5)]
         drain(app)
-        assert tries(app, bad.delivery_id) == [("retryable", "handler_error")] * 3
-        assert all(seen(app, job.delivery_id).disposition == "delivered" for job in fine)
+        assert attempt_outcomes(app, bad.delivery_id) == [("retryable", "handler_error")] * 3
+        assert all(show_delivery(app, job.delivery_id).disposition == "delivered" for job in good_jobs)
         assert_verified(app)
 
 
@@ -135,32 +135,32 @@ def test_which_result_a_handler_returns_does_not_matter(tmp_path: Path, value: o
 
 @pytest.mark.promise("job-async-and-sync")
 def test_a_function_that_hands_back_a_coroutine_is_awaited(tmp_path: Path) -> None:
-    ran: list[Any] = []
+    calls: list[Any] = []
 
     async def real(extra: str, context: Context, payload: Any) -> None:
         await asyncio.sleep(0)
-        ran.append((extra, payload))
+        calls.append((extra, payload))
 
     class Callable:
         async def __call__(self, context: Context, payload: Any) -> None:
-            ran.append("object")
+            calls.append("object")
 
     def wrapped(context: Context, payload: Any) -> Any:
         return real("wrapped", context, payload)
 
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
         app.handler("partial")(functools.partial(real, "partial"))
         app.handler("wrapped")(wrapped)
         app.handler("object")(Callable())
         for name in ("partial", "wrapped", "object"):
             app.enqueue(name, 7, key=1)
         drain(app)
-    assert sorted(map(str, ran)) == ["('partial', 7)", "('wrapped', 7)", "object"]
+    assert sorted(map(str, calls)) == ["('partial', 7)", "('wrapped', 7)", "object"]
 
 
 def test_a_coroutine_that_a_function_hands_back_can_fail(tmp_path: Path) -> None:
     def wrapped(context: Context, payload: Any) -> Any:
-        return raiser("async", Permanent("gone"))(context, payload)
+        return raising_handler("async", Permanent("gone"))(context, payload)
 
     assert outcome_of(tmp_path, wrapped) == ("dead", [("permanent", "gone")])
 
@@ -173,7 +173,7 @@ def test_generators_are_no_handlers(tmp_path: Path) -> None:
     async def async_generator(context: Context, payload: Any) -> Any:
         yield
 
-    with make(tmp_path, init=False) as app:
+    with make_app(tmp_path, init=False) as app:
         for function in (generator, async_generator, "not a function"):
             with pytest.raises(ConfigError) as caught:
                 app.handler("job")(function)  # type: ignore[type-var]
@@ -182,10 +182,10 @@ def test_generators_are_no_handlers(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("retry-not-early", "job-signals")
-@both
+@async_and_sync
 @pytest.mark.full_except("sync")
 def test_retry_after_is_a_floor(tmp_path: Path, kind: str) -> None:
-    with make(tmp_path, random=lambda: 0.0) as app:
+    with make_app(tmp_path, random=lambda: 0.0) as app:
         calls: list[float] = []
 
         def sync(context: Context, payload: Any) -> None:
@@ -207,7 +207,7 @@ def test_retry_after_is_a_floor(tmp_path: Path, kind: str) -> None:
 
 
 @pytest.mark.promise("outcome-total", "job-other-exceptions")
-def test_outcomes_map_exceptions_by_class_and_the_most_derived_wins(tmp_path: Path) -> None:
+def test_outcomes_map_exceptions_by_most_derived_class(tmp_path: Path) -> None:
     class Ours(Exception):
         pass
 
@@ -215,7 +215,7 @@ def test_outcomes_map_exceptions_by_class_and_the_most_derived_wins(tmp_path: Pa
         pass
 
     outcomes: Any = {Ours: Permanent("policy"), Worse: NoOp(), KeyError: Unknown(), OSError: Retry(after=0)}
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
 
         @app.handler("job", policy=ONCE, outcomes=outcomes)
         async def job(context: Context, payload: Any) -> None:
@@ -223,7 +223,7 @@ def test_outcomes_map_exceptions_by_class_and_the_most_derived_wins(tmp_path: Pa
 
         jobs = {name: app.enqueue("job", name, key=name) for name in ("ours", "worse", "key", "os", "other")}
         drain(app)
-        assert {name: tries(app, job.delivery_id) for name, job in jobs.items()} == {
+        assert {name: attempt_outcomes(app, job.delivery_id) for name, job in jobs.items()} == {
             "ours": [("permanent", "policy")],
             "worse": [("no_op", "nothing_to_do")],
             "key": [("unknown", "handler_error")],
@@ -239,15 +239,15 @@ def test_outcomes_map_exceptions_by_class_and_the_most_derived_wins(tmp_path: Pa
     ids=str,
 )
 def test_outcomes_that_cannot_work_are_refused(tmp_path: Path, outcomes: Any) -> None:
-    with make(tmp_path, init=False) as app, pytest.raises(ConfigError) as caught:
+    with make_app(tmp_path, init=False) as app, pytest.raises(ConfigError) as caught:
         app.handler("job", outcomes=outcomes)
     assert caught.value.param == "outcomes"
 
 
 @pytest.mark.promise("errors-carry-no-data", "job-other-exceptions")
 def test_an_exception_message_is_never_on_the_ledger(tmp_path: Path) -> None:
-    with make(tmp_path) as app:
-        app.handler("job", policy=FAST)(raiser("async", RuntimeError("card 4111111111111111")))
+    with make_app(tmp_path) as app:
+        app.handler("job", policy=FAST)(raising_handler("async", RuntimeError("card 4111111111111111")))
         app.enqueue("job", key=1)
         drain(app)
         path = app.ledger.path
@@ -277,50 +277,52 @@ def test_an_async_handler_past_its_timeout_is_cancelled_and_unknown(tmp_path: Pa
 
 
 @pytest.mark.promise("worker-handler-timeout")
-def test_a_handlers_own_timeout_error_is_not_the_handlers_timeout(tmp_path: Path) -> None:
-    async def own(context: Context, payload: Any) -> None:
+def test_timeout_error_raised_by_a_handler_is_a_handler_error(tmp_path: Path) -> None:
+    async def times_out_internally(context: Context, payload: Any) -> None:
         async with asyncio.timeout(0.01):
             await asyncio.sleep(60)
 
-    assert outcome_of(tmp_path, own, timeout=30) == ("dead", [("retryable", "handler_error")])
+    assert outcome_of(tmp_path, times_out_internally, timeout=30) == ("dead", [("retryable", "handler_error")])
 
 
 @pytest.mark.promise("worker-claims-free-slots", "worker-handler-timeout")
 @pytest.mark.full
 def test_a_sync_handler_past_its_timeout_keeps_its_lease_and_frees_its_slot(tmp_path: Path) -> None:
     release = threading.Event()
-    begun: list[str] = []
-    late: list[bool] = []
+    started: list[str] = []
+    lease_checks: list[bool] = []
     settings = WorkerSettings(slots=1, threads=1, reap_s=0.05, poll_s=0.1, drain_s=5)
-    with make(tmp_path, worker=settings) as app:
+    with make_app(tmp_path, worker=settings) as app:
 
         @app.handler("stuck", policy=ONCE, timeout=0.05)
         def stuck(context: Context, payload: Any) -> None:
-            begun.append("stuck")
+            started.append("stuck")
             release.wait(20)
-            late.append(context.holds_lease())
+            lease_checks.append(context.holds_lease())
 
         @app.handler("next")
         def following(context: Context, payload: Any) -> None:
-            begun.append("next")
+            started.append("next")
 
         job = app.enqueue("stuck", key=1)
 
         async def main() -> None:
-            async with working(app):
-                await until(lambda: begun)
+            async with running_worker(app):
+                await until(lambda: started)
                 second = app.enqueue("stuck", key=2)
                 app.enqueue("next", key=1)
-                await until(lambda: "next" in begun)
+                await until(lambda: "next" in started)
                 await asyncio.sleep(0.3)
-                assert begun == ["stuck", "next"]
-                assert seen(app, job.delivery_id).disposition == "leased"
+                assert started == ["stuck", "next"]
+                assert show_delivery(app, job.delivery_id).disposition == "leased"
                 release.set()
-                await until(lambda: tries(app, job.delivery_id) and tries(app, second.delivery_id))
-                assert tries(app, job.delivery_id) == [("unknown", "handler_timeout")]
+                await until(
+                    lambda: attempt_outcomes(app, job.delivery_id) and attempt_outcomes(app, second.delivery_id)
+                )
+                assert attempt_outcomes(app, job.delivery_id) == [("unknown", "handler_timeout")]
 
         asyncio.run(main())
-        assert late[0] is False
+        assert lease_checks[0] is False
         assert_verified(app)
 
 
@@ -328,7 +330,7 @@ def test_a_sync_handler_past_its_timeout_keeps_its_lease_and_frees_its_slot(tmp_
 @pytest.mark.full
 def test_a_sync_handlers_lease_is_kept_while_it_runs(tmp_path: Path) -> None:
     settings = WorkerSettings(slots=2, lease_s=0.3, reap_s=0.05)
-    with make(tmp_path, worker=settings) as app:
+    with make_app(tmp_path, worker=settings) as app:
         held: list[bool] = []
 
         @app.handler("job", policy=FAST, timeout=30)
@@ -336,16 +338,16 @@ def test_a_sync_handlers_lease_is_kept_while_it_runs(tmp_path: Path) -> None:
             time.sleep(1.0)
             held.append(context.holds_lease())
 
-        it = app.enqueue("job", key=1)
+        enqueued = app.enqueue("job", key=1)
         drain(app)
         assert held == [True]
-        assert tries(app, it.delivery_id) == [("delivered", "ok")]
+        assert attempt_outcomes(app, enqueued.delivery_id) == [("delivered", "ok")]
         assert query(app, "SELECT fence FROM delivery_state") == [(1,)]
 
 
 @pytest.mark.promise("worker-handler-timeout")
-def test_a_sync_handlers_time_runs_from_when_a_thread_took_it(tmp_path: Path) -> None:
-    with make(tmp_path, worker=WorkerSettings(slots=4, threads=1)) as app:
+def test_sync_handler_timeout_starts_when_it_gets_a_thread(tmp_path: Path) -> None:
+    with make_app(tmp_path, worker=WorkerSettings(slots=4, threads=1)) as app:
 
         @app.handler("job", policy=ONCE, timeout=0.4)
         def job(context: Context, payload: Any) -> None:
@@ -353,11 +355,11 @@ def test_a_sync_handlers_time_runs_from_when_a_thread_took_it(tmp_path: Path) ->
 
         jobs = [app.enqueue("job", key=n) for n in range(4)]
         drain(app)
-        assert [tries(app, it.delivery_id) for it in jobs] == [[("delivered", "ok")]] * 4
+        assert [attempt_outcomes(app, enqueued.delivery_id) for enqueued in jobs] == [[("delivered", "ok")]] * 4
 
 
 def test_a_handler_may_enqueue_more_work(tmp_path: Path) -> None:
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
 
         @app.handler("sync")
         def sync(context: Context, payload: int) -> None:
@@ -392,19 +394,19 @@ def test_unknown_retry_runs_again_under_the_same_id(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("unknown-hold", "job-unknown")
-def test_unknown_hold_is_a_dead_letter_for_a_person(tmp_path: Path) -> None:
-    with make(tmp_path) as app:
-        app.handler("job", policy=FAST, unknown="hold")(raiser("async", Unknown))
+def test_unknown_hold_dead_letters_after_one_attempt(tmp_path: Path) -> None:
+    with make_app(tmp_path) as app:
+        app.handler("job", policy=FAST, unknown="hold")(raising_handler("async", Unknown))
         app.enqueue("job", key=1)
         drain(app)
-        (letter,) = dead(app)
-        assert (letter.cause, letter.attempts, letter.ambiguous) == ("ambiguous", 1, True)
+        (dead_letter,) = dead_letters(app)
+        assert (dead_letter.cause, dead_letter.attempts, dead_letter.ambiguous) == ("ambiguous", 1, True)
 
 
 @pytest.mark.promise("unknown-confirm", "job-unknown")
-@pytest.mark.parametrize("how", ["async", "sync", "wrapped"])
+@pytest.mark.parametrize("confirm_kind", ["async", "sync", "wrapped"])
 @pytest.mark.parametrize(
-    ("there", "ends", "after"),
+    ("confirm_result", "final_state", "later_attempts"),
     [
         (True, "delivered", [("delivered", "confirmed")]),
         (False, "delivered", [("delivered", "ok")]),
@@ -415,47 +417,47 @@ def test_unknown_hold_is_a_dead_letter_for_a_person(tmp_path: Path) -> None:
     ids=["there", "not there", "exists in SQLite", "cannot tell", "raises"],
 )
 @pytest.mark.full_except("there-sync")
-def test_unknown_confirm_asks_before_anything_runs_again(
-    tmp_path: Path, how: str, there: Any, ends: str, after: list[tuple[str, str]]
+def test_unknown_confirm_calls_the_confirm_function_before_retrying(
+    tmp_path: Path, confirm_kind: str, confirm_result: Any, final_state: str, later_attempts: list[tuple[str, str]]
 ) -> None:
-    asked: list[tuple[str, Any, int]] = []
-    ran: list[int] = []
+    confirm_calls: list[tuple[str, Any, int]] = []
+    handler_calls: list[int] = []
 
     def sync(context: Context, payload: Any) -> Any:
-        asked.append((context.delivery_id, payload, context.attempt))
-        if isinstance(there, Exception):
-            raise there
-        return there
+        confirm_calls.append((context.delivery_id, payload, context.attempt))
+        if isinstance(confirm_result, Exception):
+            raise confirm_result
+        return confirm_result
 
     async def asynchronous(context: Context, payload: Any) -> Any:
         return sync(context, payload)
 
-    confirm: Any = {"sync": sync, "async": asynchronous, "wrapped": lambda c, p: asynchronous(c, p)}[how]
-    with make(tmp_path) as app:
+    confirm: Any = {"sync": sync, "async": asynchronous, "wrapped": lambda c, p: asynchronous(c, p)}[confirm_kind]
+    with make_app(tmp_path) as app:
 
         @app.handler("job", policy=FAST, unknown="confirm", confirm=confirm)
         async def job(context: Context, payload: Any) -> None:
-            ran.append(context.attempt)
+            handler_calls.append(context.attempt)
             if context.attempt == 1:
                 assert not context.ambiguous
                 raise Unknown
             assert context.ambiguous
 
-        it = app.enqueue("job", {"n": 1}, key=1)
+        enqueued = app.enqueue("job", {"n": 1}, key=1)
         drain(app)
-        assert tries(app, it.delivery_id) == [("unknown", "handler_error"), *after]
-        assert asked == [(it.delivery_id, {"n": 1}, 2 + number) for number in range(len(after))]
-        assert ran == ([1, 2] if there is False else [1])
-        assert seen(app, it.delivery_id).disposition == ends
-        if ends == "dead":
-            assert [(letter.cause, letter.ambiguous) for letter in dead(app)] == [("ambiguous", True)]
-        if there is True:
-            assert attempts(app, it.delivery_id)[1].flags == ("confirmed",)
+        assert attempt_outcomes(app, enqueued.delivery_id) == [("unknown", "handler_error"), *later_attempts]
+        assert confirm_calls == [(enqueued.delivery_id, {"n": 1}, 2 + number) for number in range(len(later_attempts))]
+        assert handler_calls == ([1, 2] if confirm_result is False else [1])
+        assert show_delivery(app, enqueued.delivery_id).disposition == final_state
+        if final_state == "dead":
+            assert [(letter.cause, letter.ambiguous) for letter in dead_letters(app)] == [("ambiguous", True)]
+        if confirm_result is True:
+            assert attempts(app, enqueued.delivery_id)[1].flags == ("confirmed",)
         assert_verified(app)
 
 
 @pytest.mark.promise("job-unknown")
 def test_confirm_without_a_function_is_refused(tmp_path: Path) -> None:
-    with make(tmp_path, init=False) as app, pytest.raises(ConfigError) as caught:
+    with make_app(tmp_path, init=False) as app, pytest.raises(ConfigError) as caught:
         app.handler("job", unknown="confirm")
     assert caught.value.param == "confirm"

@@ -12,14 +12,14 @@ from tests.acceptance.pages import examples
 
 
 @pytest.mark.promise("jobs-page")
-def test_the_page_takes_a_reader_from_a_handler_to_its_test(tmp_path: Path) -> None:
+def test_job_tutorial_and_testing_guide_examples_run(tmp_path: Path) -> None:
     (shop,) = examples("first-job")
     (tmp_path / "shop.py").write_text(shop)
     (tmp_path / "test_shop.py").write_text("\n".join(examples("testing")))
     subprocess.run([sys.executable, "shop.py"], cwd=tmp_path, env=environment(), check=True, timeout=60)
-    worked = call("worker", "--burst", cwd=tmp_path, REDRIVE_APP="shop:app")
-    assert "mail to ada@example.org, attempt 1 of dlv_" in worked.out
+    worker_run = call("worker", "--burst", cwd=tmp_path, REDRIVE_APP="shop:app")
+    assert "mail to ada@example.org, attempt 1 of dlv_" in worker_run.out
     assert "delivered" in call("delivery", "list", cwd=tmp_path, REDRIVE_APP="shop:app").out
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "test_shop.py"]
-    done = subprocess.run(command, cwd=tmp_path, env=environment(), capture_output=True, text=True, check=False)
-    assert "3 passed" in done.stdout, done.stdout + done.stderr
+    pytest_run = subprocess.run(command, cwd=tmp_path, env=environment(), capture_output=True, text=True, check=False)
+    assert "3 passed" in pytest_run.stdout, pytest_run.stdout + pytest_run.stderr

@@ -18,18 +18,18 @@ pytestmark = pytest.mark.promise("postgres-large-batches")
 
 @pytest.fixture
 def app(database: str) -> Iterator[Redrive]:
-    with Redrive(database) as made:
-        made.handler("job")(lambda ctx, payload: None)
-        made.init()
-        yield made
-        assert made.operations.verify().ok
+    with Redrive(database) as application:
+        application.handler("job")(lambda ctx, payload: None)
+        application.init()
+        yield application
+        assert application.operations.verify().ok
 
 
 def batch():
     return [JobSpec("job", {"n": n}, key=n, tenant=f"t{n % 3}") for n in range(LARGE_BATCH)]
 
 
-def stored(app):
+def delivery_count(app):
     return app.ledger.read_sync(lambda tx: tx.rows("SELECT count(*) FROM redrive.delivery"))[0][0]
 
 
@@ -42,13 +42,13 @@ def test_results_are_in_order_and_report_duplicates(app):
     for n in (0, 69, 70, LARGE_BATCH - 1):
         view = app.operations.show(jobs[n].delivery_id)
         assert (view.key, view.tenant) == (str(n), specs[n].tenant)
-    assert stored(app) == LARGE_BATCH
+    assert delivery_count(app) == LARGE_BATCH
     assert not any(job.created for job in app.enqueue_many(specs))
 
 
 def test_random_keys_return_the_ids_that_were_stored(app):
     jobs = app.enqueue_many([JobSpec("job", key=UNIQUE)] * LARGE_BATCH)
-    assert len({job.delivery_id for job in jobs}) == stored(app) == LARGE_BATCH
+    assert len({job.delivery_id for job in jobs}) == delivery_count(app) == LARGE_BATCH
     assert app.operations.show(jobs[-1].delivery_id).disposition == "waiting"
 
 
@@ -59,7 +59,7 @@ def test_random_keys_return_the_ids_that_were_stored(app):
 def test_an_error_in_the_last_part_enqueues_nothing(app, last, error):
     with pytest.raises(error):
         app.enqueue_many([*batch(), last])
-    assert stored(app) == 0
+    assert delivery_count(app) == 0
 
 
 def test_a_queue_depth_limit_applies_to_the_whole_batch(app):
@@ -70,14 +70,14 @@ def test_a_queue_depth_limit_applies_to_the_whole_batch(app):
     )
     with pytest.raises(TooMuchWaiting):
         app.enqueue_many(batch())
-    assert stored(app) == 0
+    assert delivery_count(app) == 0
 
 
 def test_a_merging_job_in_the_last_part_is_merged(app):
     pending = app.enqueue("job", key="k", if_pending="keep")
     jobs = app.enqueue_many([*batch(), JobSpec("job", key="k", if_pending="keep")])
     assert (jobs[-1].delivery_id, jobs[-1].created) == (pending.delivery_id, False)
-    assert stored(app) == LARGE_BATCH + 1
+    assert delivery_count(app) == LARGE_BATCH + 1
 
 
 def test_a_batch_waits_for_a_key_in_an_open_transaction(app, database):
@@ -85,16 +85,16 @@ def test_a_batch_waits_for_a_key_in_an_open_transaction(app, database):
     with psycopg.connect(database) as holder, ThreadPoolExecutor(1) as thread:
         app.enqueue_many([specs[-1]], connection=holder)
         jobs = thread.submit(app.enqueue_many, specs)
-        until(lambda: app.ledger._coalescer._aside_count)  # it has fallen back to one statement, which waits
+        until(lambda: app.ledger._coalescer._blocked_count)  # it has fallen back to one statement, which waits
         holder.commit()
         assert [job.created for job in jobs.result(30)] == [True] * (LARGE_BATCH - 1) + [False]
-    assert stored(app) == LARGE_BATCH
+    assert delivery_count(app) == LARGE_BATCH
 
 
 def test_concurrent_batches_in_opposite_orders_create_each_job_once(app):
     with ThreadPoolExecutor(2) as threads:
         results = list(threads.map(app.enqueue_many, [batch(), batch()[::-1]]))
-    assert sum(job.created for jobs in results for job in jobs) == stored(app) == LARGE_BATCH
+    assert sum(job.created for jobs in results for job in jobs) == delivery_count(app) == LARGE_BATCH
 
 
 def test_the_commit_may_wait_longer_than_a_part(app, database):

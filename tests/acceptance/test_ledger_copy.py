@@ -15,7 +15,7 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from tests.acceptance.cli_rig import Ran, command, environment, ok, run
+from tests.acceptance.cli_rig import CliResult, command, environment, ok, run
 
 from redrive import Context, Permanent, Redrive
 from redrive.errors import LedgerReadOnly
@@ -42,14 +42,14 @@ def application(url: str, **options: object) -> Redrive:
 
 
 @pytest.fixture
-def old(tmp_path: Path) -> Iterator[Redrive]:
+def source_app(tmp_path: Path) -> Iterator[Redrive]:
     with application(f"sqlite:///{tmp_path}/shop.db") as app:
         app.init()
         app.enqueue("bill", {}, key="first")
         yield app
 
 
-def copy(source: Redrive, target: str, *options: str) -> Ran:
+def copy(source: Redrive, target: str, *options: str) -> CliResult:
     return run("ledger", "copy", "--ledger", source.url, "--to", target, "-o", "json", *options)
 
 
@@ -64,20 +64,20 @@ def assert_writable(app: Redrive) -> None:
     assert app.enqueue("bill", {}, key=secrets.token_hex()).created
 
 
-def test_an_ordinary_role_copies_a_ledger_that_keeps_working(old: Redrive, database: str) -> None:
+def test_an_ordinary_role_copies_a_ledger_that_keeps_working(source_app: Redrive, database: str) -> None:
     role = f"owner_{secrets.token_hex(4)}"
     execute(database, f"CREATE ROLE {role} LOGIN; CREATE SCHEMA jobs AUTHORIZATION {role}")
     target = f"postgresql://{role}@{database.partition('@')[2].partition('?')[0]}?schema=jobs"
     for _ in range(3):
-        old.enqueue("bill", {"fail": True}, key="dead")
-    old.run(until_idle=True)
-    pending = old.enqueue("bill", {}, key="pending", if_pending="keep")
-    old.publish("order.paid", {}, event_id="before")
+        source_app.enqueue("bill", {"fail": True}, key="dead")
+    source_app.run(until_idle=True)
+    pending = source_app.enqueue("bill", {}, key="pending", if_pending="keep")
+    source_app.publish("order.paid", {}, event_id="before")
     for name in ("crm", "removed"):
-        old.destinations.add(name, DestinationSettings("https://crm.example.com/hooks"))
-    old.destinations.remove("removed", reason="unused")
+        source_app.destinations.add(name, DestinationSettings("https://crm.example.com/hooks"))
+    source_app.destinations.remove("removed", reason="unused")
 
-    result = copy(old, target)
+    result = copy(source_app, target)
 
     assert result.code == 0, result
     assert (result.json["rows"]["delivery"], result.json["verify"]["checked"]) == (3, 3)
@@ -93,7 +93,7 @@ def test_an_ordinary_role_copies_a_ledger_that_keeps_working(old: Redrive, datab
         states = sorted(view.disposition for view in new.operations.search().items)
         assert states == ["dead", "dead", "delivered", "delivered", "waiting"]
         assert new.operations.verify().problems == ()
-        assert new.audit.verify(old.audit.verify().checkpoint).ok
+        assert new.audit.verify(source_app.audit.verify().checkpoint).ok
 
 
 def test_keys_of_purged_deliveries_still_deduplicate(tmp_path: Path, database: str) -> None:
@@ -114,26 +114,26 @@ def test_keys_of_purged_deliveries_still_deduplicate(tmp_path: Path, database: s
     assert execute(database, "SELECT seq FROM redrive.delivery") == [(2,)]
 
 
-def test_writes_during_and_after_the_copy_are_rejected(old: Redrive, database: str) -> None:
+def test_writes_during_and_after_the_copy_are_rejected(source_app: Redrive, database: str) -> None:
     writes, reports = [], []
 
-    def progress(done: int, total: int) -> None:
-        reports.append(done / total)
-        if done == total:
-            writes.append(pool.submit(assert_writable, old))
+    def progress(copied: int, total: int) -> None:
+        reports.append(copied / total)
+        if copied == total:
+            writes.append(pool.submit(assert_writable, source_app))
             assert not wait(writes, timeout=0.2).done
 
     with ThreadPoolExecutor() as pool:
-        copy_ledger(old.url, database, old.environment, actor="operator", progress=progress)
+        copy_ledger(source_app.url, database, source_app.environment, actor="operator", progress=progress)
     assert 0 < reports[0] < reports[-1] == 1
     assert isinstance(writes[0].exception(), LedgerReadOnly)
-    with closing(sqlite3.connect(opening.path(old.url))) as conn:
+    with closing(sqlite3.connect(opening.path(source_app.url))) as conn:
         conn.execute("BEGIN IMMEDIATE")
         with pytest.raises(LedgerReadOnly):
-            old.enqueue("bill", {}, key="outbox", connection=conn)
-    assert run("check", "--ledger", old.url).code == 1
+            source_app.enqueue("bill", {}, key="outbox", connection=conn)
+    assert run("check", "--ledger", source_app.url).code == 1
     worker = subprocess.run(
-        command("worker", "--ledger", old.url), env=environment(), capture_output=True, timeout=60, check=False
+        command("worker", "--ledger", source_app.url), env=environment(), capture_output=True, timeout=60, check=False
     )
     assert (worker.returncode, b"PostgreSQL" in worker.stderr) == (1, True)
 
@@ -163,47 +163,47 @@ kill_at("committed")
 
 @pytest.mark.parametrize("moment", ["copying", "between_commits", "committed"])
 @pytest.mark.full_except("between_commits")
-def test_a_killed_copy_completes_when_run_again(old: Redrive, database: str, moment: str) -> None:
-    killed = subprocess.run([sys.executable, "-c", KILLED, old.url, database, moment], timeout=60, check=False)
+def test_a_killed_copy_completes_when_run_again(source_app: Redrive, database: str, moment: str) -> None:
+    killed = subprocess.run([sys.executable, "-c", KILLED, source_app.url, database, moment], timeout=60, check=False)
     assert killed.returncode == -signal.SIGKILL
     assert bool(execute(database, "SELECT 1 FROM redrive.audit")) == (moment == "committed")
     if moment == "copying":
-        assert_writable(old)
+        assert_writable(source_app)
     else:
         with pytest.raises(LedgerReadOnly):
-            assert_writable(old)
-    result = copy(old, database)
+            assert_writable(source_app)
+    result = copy(source_app, database)
     assert (result.code, result.json["verify"]["checked"]) == (0, 2 if moment == "copying" else 1)
     assert execute(database, "SELECT count(*) FROM redrive.audit WHERE action = 'ledger.copied'") == [(1,)]
 
 
-def test_a_running_worker_prevents_the_copy(old: Redrive, database: str) -> None:
+def test_a_running_worker_prevents_the_copy(source_app: Redrive, database: str) -> None:
     codes = []
-    old.handler("copy")(lambda ctx, payload: codes.append(copy(old, database).code))
-    old.enqueue("copy", {}, key="copy")
-    old.run(until_idle=True)
+    source_app.handler("copy")(lambda ctx, payload: codes.append(copy(source_app, database).code))
+    source_app.enqueue("copy", {}, key="copy")
+    source_app.run(until_idle=True)
     assert codes == [6]
     assert execute(database, "SELECT to_regnamespace('redrive')") == [(None,)]
 
 
-def test_a_second_copy_needs_a_reopened_source_and_an_empty_target(old: Redrive, database: str) -> None:
-    other = f"{database.partition('?')[0]}?schema=other"
+def test_a_second_copy_needs_a_reopened_source_and_an_empty_target(source_app: Redrive, database: str) -> None:
+    other_target = f"{database.partition('?')[0]}?schema=other"
     with application(database) as new:
         new.init()
-    assert copy(old, database).code == 0
-    assert copy(old, database).json["rows"] == {}
-    assert copy(old, other).code == 6
-    reopen = ("ledger", "reopen", "--ledger", old.url, "--reason", "postponed", "-o", "json")
+    assert copy(source_app, database).code == 0
+    assert copy(source_app, database).json["rows"] == {}
+    assert copy(source_app, other_target).code == 6
+    reopen = ("ledger", "reopen", "--ledger", source_app.url, "--reason", "postponed", "-o", "json")
     assert run(*reopen).error["param"] == "yes"
     for expected in (True, False):
         assert ok(*reopen, "--yes").json["reopened"] is expected
-    assert copy(old, database).code == 6
-    assert_writable(old)
-    assert copy(old, other).json["verify"]["checked"] == 2
+    assert copy(source_app, database).code == 6
+    assert_writable(source_app)
+    assert copy(source_app, other_target).json["verify"]["checked"] == 2
 
 
 @pytest.mark.parametrize(
-    ("change", "named"),
+    ("change", "expected_name"),
     [
         pytest.param("ALTER TABLE delivery ADD COLUMN extra TEXT", "delivery.extra", id="column"),
         pytest.param("DROP TABLE job_result", "job_result.value", id="missing"),
@@ -215,12 +215,14 @@ def test_a_second_copy_needs_a_reopened_source_and_an_empty_target(old: Redrive,
     ],
 )
 @pytest.mark.full_except("column", "table")
-def test_data_that_cannot_be_copied_is_an_error(old: Redrive, database: str, change: str, named: str) -> None:
-    execute(old.url, change)
-    result = copy(old, database)
+def test_data_that_cannot_be_copied_is_an_error(
+    source_app: Redrive, database: str, change: str, expected_name: str
+) -> None:
+    execute(source_app.url, change)
+    result = copy(source_app, database)
     assert result.code != 0
-    assert named in str(result.error)
-    assert_writable(old)
+    assert expected_name in str(result.error)
+    assert_writable(source_app)
 
 
 @pytest.mark.parametrize(
@@ -232,52 +234,52 @@ def test_data_that_cannot_be_copied_is_an_error(old: Redrive, database: str, cha
     ],
 )
 @pytest.mark.full_except("table")
-def test_schema_that_only_postgresql_has_is_an_error(old: Redrive, database: str, change: str) -> None:
+def test_schema_that_only_postgresql_has_is_an_error(source_app: Redrive, database: str, change: str) -> None:
     ok("init", "--ledger", database)
     execute(database, change)
-    assert "extra" in copy(old, database).error["message"]
+    assert "extra" in copy(source_app, database).error["message"]
     assert execute(database, "SELECT 1 FROM redrive.delivery") == []
-    assert_writable(old)
+    assert_writable(source_app)
 
 
-def test_a_dropped_copy_is_not_mistaken_for_an_interrupted_one(old: Redrive, database: str) -> None:
-    assert copy(old, database).code == 0
+def test_a_dropped_copy_is_not_mistaken_for_an_interrupted_one(source_app: Redrive, database: str) -> None:
+    assert copy(source_app, database).code == 0
     execute(database, "DROP SCHEMA redrive CASCADE")
-    assert copy(old, database).code == 6
+    assert copy(source_app, database).code == 6
 
 
-def test_time_filters_find_deliveries_from_before_a_clock_repair(old: Redrive, database: str) -> None:
+def test_time_filters_find_deliveries_from_before_a_clock_repair(source_app: Redrive, database: str) -> None:
     tomorrow = time.time_ns() // 1000 + 86_400_000_000
-    with application(old.url, clock=lambda: tomorrow) as ahead:
+    with application(source_app.url, clock=lambda: tomorrow) as ahead:
         misdated = ahead.enqueue("bill", {}, key="misdated")
-    ok("verify", "--repair-clock", "--ledger", old.url)
+    ok("verify", "--repair-clock", "--ledger", source_app.url)
     for _ in range(5):
-        assert_writable(old)
-    assert copy(old, database).code == 0
+        assert_writable(source_app)
+    assert copy(source_app, database).code == 0
     with application(database) as new:
         assert [view.id for view in new.operations.search(DeliveryFilter(since=tomorrow)).items] == [
             misdated.delivery_id
         ]
 
 
-def test_an_inconsistent_ledger_fails_verification(old: Redrive, database: str) -> None:
-    execute(old.url, "INSERT INTO receiver_duplicate VALUES ('crm', 1)")
-    result = copy(old, database)
+def test_an_inconsistent_ledger_fails_verification(source_app: Redrive, database: str) -> None:
+    execute(source_app.url, "INSERT INTO receiver_duplicate VALUES ('crm', 1)")
+    result = copy(source_app, database)
     assert (result.code, result.json["verify"]["problems"][0]["rule"]) == (1, "receiver_duplicate")
 
 
-def test_the_source_must_be_sqlite_and_the_target_postgresql(old: Redrive, database: str) -> None:
-    assert copy(old, old.url).error["param"] == "to"
+def test_the_source_must_be_sqlite_and_the_target_postgresql(source_app: Redrive, database: str) -> None:
+    assert copy(source_app, source_app.url).error["param"] == "to"
     assert copy(Redrive(database), database).error["param"] == "ledger"
 
 
 def test_the_ledger_flag_applies_when_the_application_uses_another_ledger(
-    old: Redrive, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    source_app: Redrive, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "moved_shop.py").write_text(f"from redrive import Redrive\napp = Redrive({database!r})\n")
     monkeypatch.syspath_prepend(tmp_path)
     (tmp_path / "moved.toml").write_text('app = "moved_shop:app"\n')
     config = ("--config", str(tmp_path / "moved.toml"))
-    assert copy(old, database, *config).code == 0
-    ok("ledger", "reopen", "--ledger", old.url, "--reason", "postponed", "--yes", *config)
-    assert_writable(old)
+    assert copy(source_app, database, *config).code == 0
+    ok("ledger", "reopen", "--ledger", source_app.url, "--reason", "postponed", "--yes", *config)
+    assert_writable(source_app)

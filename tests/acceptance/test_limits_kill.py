@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.acceptance.cli_rig import environment, finished, ok, spawn, until
+from tests.acceptance.cli_rig import environment, ok, spawn, until, wait_for_exit
 from tests.acceptance.fleet_support import execute
 
 from redrive import Policy, Redrive
@@ -23,8 +23,8 @@ from redrive.app import JobSpec
 from redrive.domain.gates import Gate, GateKind
 from redrive.ledger.integrity.verify import verify
 
-PLACES, WORKERS, HITS = 5, 3, 6
-ENOUGH = 60
+CONCURRENCY, WORKERS, DISRUPTIONS = 5, 3, 6
+BACKLOG = 60
 LEASE_S = 0.6
 POLICY = Policy(max_attempts=20, base="1ms", cap="10ms")
 DEPENDENCY = Gate(GateKind.DESTINATION, "dependency")
@@ -85,7 +85,7 @@ def fleet(folder: Path) -> Iterator[list[subprocess.Popen[str]]]:
         for process in running:
             process.send_signal(signal.SIGTERM)
         for process in running:
-            finished(process)
+            wait_for_exit(process)
     finally:
         for process in running:
             if process.poll() is None:
@@ -93,58 +93,58 @@ def fleet(folder: Path) -> Iterator[list[subprocess.Popen[str]]]:
                 process.communicate()
 
 
-def killed(process: subprocess.Popen[str]) -> None:
+def kill_process(process: subprocess.Popen[str]) -> None:
     process.kill()
     process.communicate()
 
 
-def busy(ledger: str, running: list[subprocess.Popen[str]]) -> list[int]:
+def busy_worker_indexes(ledger: str, running: list[subprocess.Popen[str]]) -> list[int]:
     """Which of these workers have leases now."""
     holders = "SELECT w.pid FROM {s}worker w JOIN {s}delivery_state d ON d.leased_by = w.worker WHERE d.disposition = 1"
     pids = {pid for (pid,) in execute(ledger, holders)}
-    return [place for place, process in enumerate(running) if process.pid in pids]
+    return [index for index, process in enumerate(running) if process.pid in pids]
 
 
 @pytest.mark.promise("concurrency-never-one-over")
 @pytest.mark.full_except("sqlite")
-def test_never_one_over_while_workers_are_killed_and_stopped(ledger: str, tmp_path: Path) -> None:
-    chance = random.Random(20260821)
+def test_concurrency_limit_holds_while_workers_are_killed_and_stopped(ledger: str, tmp_path: Path) -> None:
+    rng = random.Random(20260821)
 
     def count(condition: str) -> int:
         return int(execute(ledger, f"SELECT count(*) FROM {{s}}delivery_state WHERE {condition}")[0][0])
 
     with Redrive(ledger) as app:
-        made = 0
+        enqueued_count = 0
 
         def top_up() -> None:
-            nonlocal made
-            numbers = range(made, made + ENOUGH - count("disposition = 0"))
+            nonlocal enqueued_count
+            numbers = range(enqueued_count, enqueued_count + BACKLOG - count("disposition = 0"))
             specs = [
-                JobSpec("work", chance.uniform(0.02, 0.15), key, f"t{key % 4}", destination="dependency", policy=POLICY)
+                JobSpec("work", rng.uniform(0.02, 0.15), key, f"t{key % 4}", destination="dependency", policy=POLICY)
                 for key in numbers
             ]
             app.enqueue_many(specs, allow_unknown=True)
-            made += len(numbers)
+            enqueued_count += len(numbers)
 
-        app.limits.set(DEPENDENCY, concurrency=PLACES)
+        app.limits.set(DEPENDENCY, concurrency=CONCURRENCY)
         top_up()
-        with fleet(tmp_path) as running:
-            for hit in range(HITS):
-                until(lambda: count("disposition = 1") >= PLACES - 1)
-                place = chance.choice(busy(ledger, running) or range(WORKERS))
-                if hit % 3 == 2:  # its leases run out under it, and it comes back to them
-                    running[place].send_signal(signal.SIGSTOP)
+        with fleet(tmp_path) as workers:
+            for round_number in range(DISRUPTIONS):
+                until(lambda: count("disposition = 1") >= CONCURRENCY - 1)
+                index = rng.choice(busy_worker_indexes(ledger, workers) or range(WORKERS))
+                if round_number % 3 == 2:  # its leases run out under it, and it comes back to them
+                    workers[index].send_signal(signal.SIGSTOP)
                     time.sleep(2 * LEASE_S)
-                    running[place].send_signal(signal.SIGCONT)
+                    workers[index].send_signal(signal.SIGCONT)
                 else:
-                    killed(running[place])
-                    running[place] = spawn("worker", "--app", "shop:app", "-q", cwd=tmp_path)
+                    kill_process(workers[index])
+                    workers[index] = spawn("worker", "--app", "shop:app", "-q", cwd=tmp_path)
                 top_up()
             until(lambda: count("disposition <= 1") == 0, 60)
-        assert count("disposition = 2") == made, "no place was lost with its worker, and no work"
-        ((claims, most),) = execute(ledger, "SELECT count(*), max(open) FROM {s}seen")
-        assert claims >= made
-        assert most == PLACES, "as many as there are places, and never one more"
+        assert count("disposition = 2") == enqueued_count, "no place was lost with its worker, and no work"
+        ((claims, peak_concurrency),) = execute(ledger, "SELECT count(*), max(open) FROM {s}seen")
+        assert claims >= enqueued_count
+        assert peak_concurrency == CONCURRENCY, "as many as there are places, and never one more"
         assert sum(view.in_use for view in app.limits.list()) == 0
         lost = execute(ledger, "SELECT count(*) FROM {s}attempt WHERE category = 'worker_lost'")
         assert lost[0][0] > 0, "somebody was killed at work"

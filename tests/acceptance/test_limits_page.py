@@ -37,8 +37,8 @@ def ledger(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
             monkeypatch.delenv(name)
     ok("init", "-q")
     ok("destination", "add", "acme", "https://example.com/hook", "--secret", "env:SECRET", "-q")
-    shown = ok("publish", "order.paid", "{}", "--event-id", "1", "-o", "json").json
-    return str(shown["deliveries"][0])
+    published = ok("publish", "order.paid", "{}", "--event-id", "1", "-o", "json").json
+    return str(published["deliveries"][0])
 
 
 def test_every_command_of_the_page_runs(ledger: str) -> None:
@@ -47,8 +47,8 @@ def test_every_command_of_the_page_runs(ledger: str) -> None:
     for text in commands:
         words = shlex.split(text.replace("dlv_01h7...", ledger))
         assert words[0] == "redrive"
-        ran = run(*words[1:])
-        assert ran.code == 0, (text, ran.err)
+        result = run(*words[1:])
+        assert result.code == 0, (text, result.err)
     listed = {(item["kind"], item["name"]): item for item in ok("limit", "list", "-o", "json").json["items"]}
     assert listed["tenant", "gold"]["weight"] == 3
     assert ("handler", "mail") not in listed, "it was cleared"
@@ -62,7 +62,7 @@ def test_the_configuration_example_is_valid() -> None:
     assert len(parse_limits(limits["limits"])) == 4
 
 
-def test_the_numbers_in_the_text_are_the_codes() -> None:
+def test_documented_numbers_match_the_code() -> None:
     assert f"`retry_share = {WorkerSettings().retry_share}`" in FLAT
     fleet = (DOCS / "fleet.md").read_text()
     assert f"after {WorkerSettings().lease_s:g} seconds by default" in fleet
@@ -85,7 +85,7 @@ def test_the_worked_example_adds_up() -> None:
     assert "at most 15 in any second and 605 in any minute" in FLAT
 
 
-def test_its_links_lead_somewhere_and_lead_to_it() -> None:
+def test_page_links_resolve_and_the_readme_links_to_the_page() -> None:
     root = Path(__file__).parents[2]
     for target in re.findall(r"\]\(([^)#]+)\)", PAGE):
         assert (root / "docs" / target).is_file(), target

@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.acceptance.engine_support import make, until, working
+from tests.acceptance.engine_support import make_app, running_worker, until
 
 from redrive import Context
 from redrive.ledger.sqlite.ledger import SqliteLedger
-from redrive.runtime import runner as running
+from redrive.runtime import runner
 from redrive.worker.maintenance import Maintenance, MaintenanceTask
 
 JOBS = {
@@ -35,10 +35,10 @@ def test_no_background_job_ends_on_an_unexpected_exception(
     names: list[str] = []
 
     def failing(method: Any) -> Any:
-        def call(self: SqliteLedger, *args: Any, **more: Any) -> Any:
+        def call(self: SqliteLedger, *args: Any, **kwargs: Any) -> Any:
             if broken.is_set():
                 raise ZeroDivisionError("planted")
-            return method(self, *args, **more)
+            return method(self, *args, **kwargs)
 
         return call
 
@@ -51,8 +51,8 @@ def test_no_background_job_ends_on_an_unexpected_exception(
 
     for name in ("overdue", "report", "peek_sync", "read_sync", "transact_sync"):
         monkeypatch.setattr(SqliteLedger, name, failing(getattr(SqliteLedger, name)))
-    monkeypatch.setattr(running, "Maintenance", Often)
-    with make(tmp_path, retention={"delivered": "1d"}) as app:
+    monkeypatch.setattr(runner, "Maintenance", Often)
+    with make_app(tmp_path, retention={"delivered": "1d"}) as app:
 
         @app.handler("job")
         async def job(context: Context, payload: Any) -> None:
@@ -62,7 +62,7 @@ def test_no_background_job_ends_on_an_unexpected_exception(
         app.enqueue("job", key=1)
 
         async def main() -> None:
-            async with working(app):
+            async with running_worker(app):
                 await until(
                     lambda: names and all(f"{name} failed (1 in a row): planted" in caplog.text for name in names)
                 )

@@ -27,13 +27,13 @@ RULE = re.compile(r"- alert: (\w+)\n(.*?)(?=\n\s*- alert: |\Z)", re.DOTALL)
 RECORD = re.compile(r"- record: (\S+)\n +expr: \|\n(.*?)\n\n", re.DOTALL)
 MATCHER = re.compile(r'(\w+)\s*(?:=~|!~|!=|=)\s*"([^"]*)"')
 GROUPED = re.compile(r"\b(?:by|without|on|ignoring)\s*\(([^)]*)\)")
-SHOWN = re.compile(r"\{\{\s*(?:\$labels\.)?(\w+)\s*\}\}")
+TEMPLATE_LABEL = re.compile(r"\{\{\s*(?:\$labels\.)?(\w+)\s*\}\}")
 
 
 def promtool(*arguments: object, text: str | None = None) -> None:
     command = [required("promtool"), *map(str, arguments)]
-    done = subprocess.run(command, cwd=MONITORING, input=text, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
+    process = subprocess.run(command, cwd=MONITORING, input=text, capture_output=True, text=True, check=False)
+    assert process.returncode == 0, process.stdout + process.stderr
 
 
 @pytest.fixture(scope="module")
@@ -63,67 +63,75 @@ def queries() -> Iterator[tuple[str, str, set[str]]]:
     for name, expression in RECORD.findall(rules):
         rules = rules.replace(name, expression)
     for name, rule in RULE.findall(rules):
-        head, _, told = rule.partition("annotations:")
-        yield name, head.partition("expr:")[2].partition("\n        for:")[0], set(SHOWN.findall(told))
+        head, _, annotations = rule.partition("annotations:")
+        yield name, head.partition("expr:")[2].partition("\n        for:")[0], set(TEMPLATE_LABEL.findall(annotations))
     (scaling,) = re.findall(r"query: (.*)", (ROOT / "examples" / "deploy" / "autoscale.yaml").read_text())
     yield "autoscale.yaml", scaling, set()
     for name in DASHBOARDS:
         board = json.loads((MONITORING / name).read_text())
         for variable in board["templating"]["list"]:
             if variable["type"] == "query":
-                inside = re.fullmatch(r"label_values\((.*), (\w+)\)", variable["definition"])
-                assert inside, variable
-                yield name, inside[1], {inside[2]}
+                match = re.fullmatch(r"label_values\((.*), (\w+)\)", variable["definition"])
+                assert match, variable
+                yield name, match[1], {match[2]}
         for panel in board["panels"]:
             for target in panel["targets"]:
-                yield f"{name}: {panel['title']}", target["expr"], set(SHOWN.findall(target["legendFormat"]))
+                yield f"{name}: {panel['title']}", target["expr"], set(TEMPLATE_LABEL.findall(target["legendFormat"]))
 
 
-def values(page: Page, metrics: set[str]) -> dict[str, set[str]]:
+def label_values(page: Page, metrics: set[str]) -> dict[str, set[str]]:
     """What the labels of some metrics may say."""
-    found: dict[str, set[str]] = {"outcome": set(OutcomeKind), "category": set(Category), "why": {"paused", "disabled"}}
+    allowed_values: dict[str, set[str]] = {
+        "outcome": set(OutcomeKind),
+        "category": set(Category),
+        "why": {"paused", "disabled"},
+    }
     for name in metrics:
         for _, labels in page.metrics[name].samples:
             for label, value in labels:
-                found.setdefault(label, set()).add(value)
-    return found
+                allowed_values.setdefault(label, set()).add(value)
+    return allowed_values
 
 
 @pytest.mark.promise("metrics-asked-for")
-def test_every_query_asks_for_what_is_exported(page: Page) -> None:
-    wrong = []
-    asked = set()
-    for where, query, shown in queries():
+def test_every_query_uses_exported_metrics_and_labels(page: Page) -> None:
+    problems = []
+    queried_metrics = set()
+    for location, query, displayed_labels in queries():
         names = {re.sub(r"(?<!_total)_(bucket|sum|count)$", "", name) for name in re.findall(r"\bredrive_\w+", query)}
-        assert names, where
+        assert names, location
         if missing := names - page.metrics.keys():
-            wrong.append(f"{where}: no metric {missing}")
+            problems.append(f"{location}: no metric {missing}")
             continue
-        asked |= names
-        known = {"job"}.union(*(page.metrics[name].labels for name in names))
+        queried_metrics |= names
+        known_labels = {"job"}.union(*(page.metrics[name].labels for name in names))
         matched = MATCHER.findall(query)
         grouped = {label.strip() for group in GROUPED.findall(query) for label in group.split(",")}
-        if odd := {label for label, _ in matched} | grouped | shown - {"value"}:
-            wrong += [f"{where}: no label {label}" for label in odd - known]
-        may = values(page, names)
+        if used_labels := {label for label, _ in matched} | grouped | displayed_labels - {"value"}:
+            problems += [f"{location}: no label {label}" for label in used_labels - known_labels]
+        allowed_values = label_values(page, names)
         for label, value in matched:
             if label != "job" and not value.startswith("$"):
-                wrong += [f"{where}: {label} is never {one}" for one in value.split("|") if one not in may[label]]
-    assert wrong == []
-    assert len(asked) > 15
+                problems += [
+                    f"{location}: {label} is never {option}"
+                    for option in value.split("|")
+                    if option not in allowed_values[label]
+                ]
+    assert problems == []
+    assert len(queried_metrics) > 15
 
 
 @pytest.mark.promise("metrics-asked-for")
 def test_the_page_has_every_metric_and_its_labels(page: Page) -> None:
-    told = {}
+    documented = {}
     for row in re.findall(r"^\| (`redrive_.*)$", (ROOT / "docs" / "metrics.md").read_text(), re.MULTILINE):
         names, labels, _ = re.split(r"\s*\|\s*", row, maxsplit=2)
-        told |= {name: set(re.findall(r"`(\w+)`", labels)) for name in re.findall(r"`(\w+)`", names)}
-    assert told == {name: metric.labels - {"le"} for name, metric in page.metrics.items()}
+        documented |= {name: set(re.findall(r"`(\w+)`", labels)) for name in re.findall(r"`(\w+)`", names)}
+    assert documented == {name: metric.labels - {"le"} for name, metric in page.metrics.items()}
 
 
 @pytest.mark.promise("metrics-asked-for")
-def test_dashboards_ask_in_prometheus_language(tmp_path: Path) -> None:
+def test_dashboard_queries_are_valid_promql(tmp_path: Path) -> None:
     rules = []
     for number, (_, query, _) in enumerate(queries()):
         if "|\n" in query:
@@ -146,14 +154,14 @@ def test_each_alert_fires_when_it_should_and_is_quiet_when_not() -> None:
 
 
 @pytest.mark.promise("alerts-fire")
-def test_each_alert_names_what_to_run_and_a_section_that_is_there() -> None:
+def test_each_alert_names_a_command_and_an_existing_runbook_section() -> None:
     docs = (ROOT / "docs" / "metrics.md").read_text()
     rules = RULE.findall((MONITORING / "alerts.yml").read_text())
     assert len(rules) >= 9
     for name, rule in rules:
-        told: dict[str, Any] = dict(re.findall(r"^ +(action|runbook): (?:>-\n +)?(.+)$", rule, re.MULTILINE))
-        assert told["action"].startswith("redrive "), name
-        assert told["runbook"] == f"docs/metrics.md#{name.lower()}"
+        annotations: dict[str, Any] = dict(re.findall(r"^ +(action|runbook): (?:>-\n +)?(.+)$", rule, re.MULTILINE))
+        assert annotations["action"].startswith("redrive "), name
+        assert annotations["runbook"] == f"docs/metrics.md#{name.lower()}"
         section = docs.partition(f"\n### {name}\n")[2].partition("\n#")[0]
-        command = told["action"].partition(" {{")[0]
+        command = annotations["action"].partition(" {{")[0]
         assert command in section, f"{name}: its section does not say {command}"

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.acceptance.api_rig import Desk
+from tests.acceptance.api_rig import ApiRig
 from tests.acceptance.cli_rig import ok
-from tests.acceptance.console_rig import INVALID, SECOND, Night, night
+from tests.acceptance.console_rig import INVALID, SECOND, ConsoleRig, console_rig
 from tests.acceptance.test_console import form
 
 from redrive import Redrive
@@ -28,37 +28,37 @@ def working_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def here(tmp_path: Path) -> Iterator[Night]:
+def scenario(tmp_path: Path) -> Iterator[ConsoleRig]:
     """Ten dead letters, an application with the default rules, and a file that requires approval above five."""
     FILE.write_text('environment = "test"\nrecovery.approve_over = 5')
-    with night(tmp_path / "redrive.db", approve_over=RecoveryRules().approve_over) as here:
-        here.destination("crm")
-        here.publish(10)
-        here.work(INVALID)
-        here.desk.pass_time(SECOND)
-        yield here
+    with console_rig(tmp_path / "redrive.db", approve_over=RecoveryRules().approve_over) as scenario:
+        scenario.destination("crm")
+        scenario.publish(10)
+        scenario.work(INVALID)
+        scenario.desk.pass_time(SECOND)
+        yield scenario
 
 
-def test_the_api_requires_approval(here: Night) -> None:
-    admin = Desk(here).person()
+def test_the_api_requires_approval(scenario: ConsoleRig) -> None:
+    admin = ApiRig(scenario).person()
     assert admin.get("/redrives/rules")["approve_over"] == ok("plan", "rules", "-o", "json").json["approve_over"] == 5
-    assert admin.post("/redrives", destination=here.ids["crm"], reason="fixed")["awaits_approval"]
+    assert admin.post("/redrives", destination=scenario.ids["crm"], reason="fixed")["awaits_approval"]
 
 
-def test_the_console_requires_approval(here: Night) -> None:
-    browser = here.browser()
+def test_the_console_requires_approval(scenario: ConsoleRig) -> None:
+    browser = scenario.browser()
     action, values = form(
-        browser.get("/redrives/new", params={"destination": here.ids["crm"]}).text, "Request approval"
+        browser.get("/redrives/new", params={"destination": scenario.ids["crm"]}).text, "Request approval"
     )
     browser.post(action, data=values | {"reason": "fixed"})
-    assert [(plan.selected, plan.needs_approval) for plan in here.app.plans.list()] == [(10, True)]
-    assert not here.app.releases.list_running()
+    assert [(plan.selected, plan.needs_approval) for plan in scenario.app.plans.list()] == [(10, True)]
+    assert not scenario.app.releases.list_running()
 
 
-def test_the_command_explains_how_to_enforce_the_threshold_everywhere(here: Night) -> None:
+def test_the_command_explains_how_to_enforce_the_threshold_everywhere(scenario: ConsoleRig) -> None:
     suggestion = ok("plan", "rules").err.rpartition(": redrive ")[2]
     ok(*suggestion.split())
-    assert here.app.plans.rules().approve_over == 5
+    assert scenario.app.plans.rules().approve_over == 5
     assert ok("plan", "rules").err == ""
 
 

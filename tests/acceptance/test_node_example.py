@@ -26,21 +26,23 @@ INSTALL_S, RUN_S = 180, 30
 @pytest.fixture(scope="module")
 def example() -> Path:
     """The example with its package, in a folder that later runs find again. A missing Node.js fails."""
-    npm, described = required("npm"), [EXAMPLE / "package.json", EXAMPLE / "package-lock.json"]
-    digest = hashlib.sha256(b"".join(file.read_bytes() for file in described))
+    npm, manifests = required("npm"), [EXAMPLE / "package.json", EXAMPLE / "package-lock.json"]
+    digest = hashlib.sha256(b"".join(file.read_bytes() for file in manifests))
     folder = ROOT / "build" / f"node-example-{digest.hexdigest()[:12]}"
     if not folder.exists():
         folder.parent.mkdir(exist_ok=True)
         with tempfile.TemporaryDirectory(dir=folder.parent) as temporary:
-            made = Path(temporary) / "made"
-            made.mkdir()
-            for file in described:
-                shutil.copy(file, made)
+            staging = Path(temporary) / "made"
+            staging.mkdir()
+            for file in manifests:
+                shutil.copy(file, staging)
             command = [str(npm), "ci", "--no-audit", "--no-fund", "--ignore-scripts"]
-            done = subprocess.run(command, cwd=made, capture_output=True, text=True, timeout=INSTALL_S, check=False)
-            assert done.returncode == 0, done.stderr[-2000:]
+            process = subprocess.run(
+                command, cwd=staging, capture_output=True, text=True, timeout=INSTALL_S, check=False
+            )
+            assert process.returncode == 0, process.stderr[-2000:]
             if not folder.exists():  # another run may have been quicker
-                made.rename(folder)
+                staging.rename(folder)
     shutil.copy(EXAMPLE / "enqueue.mjs", folder)
     return folder
 
@@ -55,10 +57,10 @@ def run(
     )
 
 
-def decisions(done: subprocess.CompletedProcess[str]) -> tuple[bool, list[str], Any]:
-    assert (done.returncode, done.stderr) == (0, "")
-    said = json.loads(done.stdout)
-    return said["committed"], [row["decided"] for row in (said["job"], said["event"], *said["batch"])], said
+def decisions(process: subprocess.CompletedProcess[str]) -> tuple[bool, list[str], Any]:
+    assert (process.returncode, process.stderr) == (0, "")
+    output = json.loads(process.stdout)
+    return output["committed"], [row["decided"] for row in (output["job"], output["event"], *output["batch"])], output
 
 
 @pytest.mark.promise("sql-node-example")
@@ -67,9 +69,9 @@ def test_the_node_example(example: Path, database: str) -> None:
         app.init()
         committed, decided, first = decisions(run(example, database, "1001", "129.5"))
         assert (committed, decided) == (True, ["created"] * 4)
-        committed, decided, again = decisions(run(example, database, "1001", "129.5"))
+        committed, decided, second = decisions(run(example, database, "1001", "129.5"))
         assert (committed, decided) == (True, ["duplicate"] * 4)
-        assert [again["job"]["delivery_id"], again["event"]["event_id"]] == [
+        assert [second["job"]["delivery_id"], second["event"]["event_id"]] == [
             first["job"]["delivery_id"],
             first["event"]["event_id"],
         ]
@@ -78,13 +80,13 @@ def test_the_node_example(example: Path, database: str) -> None:
 
         # Python names the same work alike.
         payload = {"order": 1001, "amount": 129.5}
-        named = {"key": ("order", 1001), "tenant": "acme", "policy": Policy(), "allow_unknown": True}
-        job = app.enqueue("invoice", payload, **named)  # type: ignore[arg-type]
+        options = {"key": ("order", 1001), "tenant": "acme", "policy": Policy(), "allow_unknown": True}
+        job = app.enqueue("invoice", payload, **options)  # type: ignore[arg-type]
         assert (job.delivery_id, job.created) == (first["job"]["delivery_id"], False)
         event = app.publish("order.paid", payload, event_id="order-1001-paid", tenant="acme")
         assert (event.event_id, event.created) == (first["event"]["event_id"], False)
         with pytest.raises(Conflict):
-            app.enqueue("invoice", {}, **named)  # type: ignore[arg-type]
+            app.enqueue("invoice", {}, **options)  # type: ignore[arg-type]
         with psycopg.connect(database) as conn:
             assert conn.execute("SELECT id, amount::text FROM orders").fetchall() == [(1001, "129.5")]
             assert conn.execute("SELECT handler, max_attempts FROM redrive.delivery ORDER BY seq").fetchall() == [
@@ -95,18 +97,18 @@ def test_the_node_example(example: Path, database: str) -> None:
 
 
 @pytest.mark.promise("sql-node-example")
-def test_its_errors_say_what_to_do(example: Path, database: str) -> None:
+def test_node_example_errors_are_actionable(example: Path, database: str) -> None:
     with Redrive(database) as app:
         app.init()
-    done = run(example, database, "0.5")
-    assert done.returncode == 1
-    assert done.stdout == ""
-    assert "invalid input syntax for type bigint" in done.stderr
+    process = run(example, database, "0.5")
+    assert process.returncode == 1
+    assert process.stdout == ""
+    assert "invalid input syntax for type bigint" in process.stderr
     source = (example / "enqueue.mjs").read_text()
     (example / "wrong.mjs").write_text(source.replace("'order.paid'", "'order paid'"))
-    done = run(example, database, "1", program="wrong.mjs")
-    assert done.returncode == 1
-    message, hint = done.stderr.splitlines()
+    process = run(example, database, "1", program="wrong.mjs")
+    assert process.returncode == 1
+    message, hint = process.stderr.splitlines()
     assert mentions(message, "redrive: event_type", "ASCII", at_start=True)
     assert "order.paid" in hint
     with psycopg.connect(database) as conn:

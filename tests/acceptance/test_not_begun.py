@@ -12,16 +12,16 @@ import pytest
 from tests.acceptance.engine_support import (
     FAST,
     assert_verified,
+    attempt_outcomes,
     attempts,
-    faulty,
-    make,
+    inject_faulty_ledger,
+    make_app,
     query,
     rig,
-    seen,
+    running_worker,
     settings,
-    tries,
+    show_delivery,
     until,
-    working,
 )
 from tests.services.threads import TOO_LARGE
 
@@ -33,13 +33,13 @@ from redrive.worker import jobs
 from redrive.worker.settings import WorkerSettings
 
 
-def no_thread_for_a_moment() -> None:
+def block_thread_creation() -> None:
     """No thread can be started until the event loop's next turn."""
     threading.stack_size(TOO_LARGE)
     asyncio.get_running_loop().call_soon(threading.stack_size, 0)
 
 
-async def put_off(app: Redrive) -> None:
+async def wait_for_deferral(app: Redrive) -> None:
     """Wait until a delivery was given back, or charged instead."""
     await until(lambda: query(app, "SELECT 1 FROM delivery_state WHERE deferrals OR disposition = 4"))
 
@@ -48,31 +48,33 @@ async def put_off(app: Redrive) -> None:
 def test_a_webhook_whose_destination_cannot_be_read_was_not_attempted(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", settings(receiver.url("/a"), secrets=(), policy=FAST))
-        ledger = faulty(app)
+        ledger = inject_faulty_ledger(app)
 
         async def main() -> str:
-            async with working(app):
+            async with running_worker(app):
                 await until(lambda: "claim" in ledger.calls)
                 ledger.refuse["read_sync"] = LedgerUnavailable("no connection to spare")
-                it = (await app.publish_async("order.paid", {}, event_id=1)).deliveries[0]
-                await put_off(app)
+                delivery_id = (await app.publish_async("order.paid", {}, event_id=1)).deliveries[0]
+                await wait_for_deferral(app)
                 ledger.refuse.clear()
-                return it
+                return delivery_id
 
-        it = asyncio.run(main())
-        assert (seen(app, it).disposition, seen(app, it).attempt, tries(app, it)) == ("waiting", 0, [])
+        delivery_id = asyncio.run(main())
+        assert (
+            show_delivery(app, delivery_id).disposition,
+            show_delivery(app, delivery_id).attempt,
+            attempt_outcomes(app, delivery_id),
+        ) == ("waiting", 0, [])
         assert receiver.got == []
         assert_verified(app)
 
 
 @pytest.mark.parametrize("silent_s", [0, 10])
-def test_a_ledger_that_fails_is_asked_once_for_all_webhooks_that_are_about_to_start(
-    tmp_path: Path, silent_s: int
-) -> None:
+def test_failing_ledger_is_queried_once_for_all_starting_webhooks(tmp_path: Path, silent_s: int) -> None:
     """One that is silent for long before it fails is left alone for as long."""
     now = [0.0]
-    with make(tmp_path) as app:
-        ledger = faulty(app)
+    with make_app(tmp_path) as app:
+        ledger = inject_faulty_ledger(app)
         catalog = DestinationCache(
             app.ledger, app.address_policy, lambda: now[0] + silent_s * ledger.refused.get("read_sync", 0)
         )
@@ -89,147 +91,169 @@ def test_a_ledger_that_fails_is_asked_once_for_all_webhooks_that_are_about_to_st
 
 @pytest.mark.promise("deferred-own-fault")
 def test_a_job_for_which_no_thread_can_be_started_was_not_attempted(tmp_path: Path) -> None:
-    ran: list[int] = []
+    calls: list[int] = []
 
     def decode(body: bytes) -> Any:
-        no_thread_for_a_moment()
+        block_thread_creation()
         return json.loads(body)
 
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
 
         @app.handler("job", policy=FAST, decoders={1: decode})
         def job(context: Context, payload: Any) -> None:
-            ran.append(context.attempt)
+            calls.append(context.attempt)
 
-        it = app.enqueue("job", key=1).delivery_id
+        delivery_id = app.enqueue("job", key=1).delivery_id
 
         async def main() -> None:
-            async with working(app):
-                await put_off(app)
+            async with running_worker(app):
+                await wait_for_deferral(app)
 
         asyncio.run(main())
-        assert (seen(app, it).disposition, seen(app, it).attempt, tries(app, it), ran) == ("waiting", 0, [], [])
+        assert (
+            show_delivery(app, delivery_id).disposition,
+            show_delivery(app, delivery_id).attempt,
+            attempt_outcomes(app, delivery_id),
+            calls,
+        ) == ("waiting", 0, [], [])
         assert_verified(app)
 
 
 @pytest.mark.promise("no-thread-fails-alone")
-def test_a_job_waits_for_a_thread_that_there_is_where_no_further_one_can_be_started(tmp_path: Path) -> None:
-    begun, free = threading.Event(), threading.Event()
+def test_job_waits_for_an_existing_thread_when_none_can_be_started(tmp_path: Path) -> None:
+    started, release = threading.Event(), threading.Event()
 
     def decode(body: bytes) -> Any:
-        if begun.is_set():
-            no_thread_for_a_moment()
-            asyncio.get_running_loop().call_soon(free.set)
+        if started.is_set():
+            block_thread_creation()
+            asyncio.get_running_loop().call_soon(release.set)
         return json.loads(body)
 
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
 
         @app.handler("job", policy=FAST, decoders={1: decode})
         def job(context: Context, payload: Any) -> None:
-            begun.set()
-            assert free.wait(10)
+            started.set()
+            assert release.wait(10)
 
         async def main() -> str:
-            async with working(app):
+            async with running_worker(app):
                 await app.enqueue_async("job", key=1)
-                await until(begun.is_set)
-                it = (await app.enqueue_async("job", key=2)).delivery_id
-                await until(lambda: len(tries(app, it)) == 1)
-                return it
+                await until(started.is_set)
+                delivery_id = (await app.enqueue_async("job", key=2)).delivery_id
+                await until(lambda: len(attempt_outcomes(app, delivery_id)) == 1)
+                return delivery_id
 
-        it = asyncio.run(main())
-        assert [(one.outcome, one.deferrals) for one in attempts(app, it)] == [("delivered", 0)]
+        delivery_id = asyncio.run(main())
+        assert [(attempt.outcome, attempt.deferrals) for attempt in attempts(app, delivery_id)] == [("delivered", 0)]
         assert_verified(app)
 
 
 @pytest.mark.promise("deferred-own-fault", "unknown-confirm")
-def test_a_confirm_function_for_which_no_thread_can_be_started_was_not_asked(tmp_path: Path) -> None:
-    asked: list[int] = []
+def test_confirm_is_deferred_when_no_thread_can_be_started(tmp_path: Path) -> None:
+    confirm_calls: list[int] = []
 
     def decode(body: bytes) -> Any:
-        no_thread_for_a_moment()
+        block_thread_creation()
         return json.loads(body)
 
-    def there(context: Context, payload: Any) -> bool:
-        asked.append(context.attempt)
+    def confirm(context: Context, payload: Any) -> bool:
+        confirm_calls.append(context.attempt)
         return True
 
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
 
-        @app.handler("job", policy=FAST, decoders={1: decode}, unknown="confirm", confirm=there)
+        @app.handler("job", policy=FAST, decoders={1: decode}, unknown="confirm", confirm=confirm)
         async def job(context: Context, payload: Any) -> None:
             raise Unknown
 
-        it = app.enqueue("job", key=1).delivery_id
+        delivery_id = app.enqueue("job", key=1).delivery_id
 
         async def main() -> None:
-            async with working(app):
-                await put_off(app)
+            async with running_worker(app):
+                await wait_for_deferral(app)
 
         asyncio.run(main())
-        assert (tries(app, it), seen(app, it).attempt, asked) == ([("unknown", "handler_error")], 1, [])
+        assert (attempt_outcomes(app, delivery_id), show_delivery(app, delivery_id).attempt, confirm_calls) == (
+            [("unknown", "handler_error")],
+            1,
+            [],
+        )
         assert_verified(app)
 
 
 @pytest.mark.promise("unknown-ruled-out", "pause-in-force-at-once")
-def test_a_pause_after_the_confirm_function_said_no_costs_no_attempt(
+def test_pause_after_a_negative_confirm_does_not_count_as_an_attempt(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(jobs, "LATE_S", 0.0)  # every job looks, as one does that has waited long for a thread
     gate = Gate(GateKind.HANDLER, "job")
-    ran: list[int] = []
-    with make(tmp_path) as app:
+    calls: list[int] = []
+    with make_app(tmp_path) as app:
 
-        async def there(context: Context, payload: Any) -> bool:
+        async def confirm(context: Context, payload: Any) -> bool:
             if len(attempts(app, context.delivery_id)) == 1:
                 await asyncio.to_thread(app.operations.pausing.pause, gate, reason="something is wrong")
             return False
 
-        @app.handler("job", policy=Policy(max_attempts=2, base="1ms", cap="1ms"), unknown="confirm", confirm=there)
+        @app.handler("job", policy=Policy(max_attempts=2, base="1ms", cap="1ms"), unknown="confirm", confirm=confirm)
         def job(context: Context, payload: Any) -> None:
-            ran.append(context.attempt)
+            calls.append(context.attempt)
             if context.attempt == 1:
                 raise Unknown
 
-        it = app.enqueue("job", key=1).delivery_id
+        delivery_id = app.enqueue("job", key=1).delivery_id
 
         async def main() -> None:
-            async with working(app):
-                await until(lambda: len(tries(app, it)) == 2)
-                assert (seen(app, it).disposition, seen(app, it).attempt, ran) == ("waiting", 1, [1])
-                assert not seen(app, it).ambiguous
+            async with running_worker(app):
+                await until(lambda: len(attempt_outcomes(app, delivery_id)) == 2)
+                assert (
+                    show_delivery(app, delivery_id).disposition,
+                    show_delivery(app, delivery_id).attempt,
+                    calls,
+                ) == ("waiting", 1, [1])
+                assert not show_delivery(app, delivery_id).ambiguous
                 app.operations.pausing.resume(gate, reason="it is well")
-                await until(lambda: seen(app, it).disposition != "waiting" and len(tries(app, it)) == 3)
+                await until(
+                    lambda: (
+                        show_delivery(app, delivery_id).disposition != "waiting"
+                        and len(attempt_outcomes(app, delivery_id)) == 3
+                    )
+                )
 
         asyncio.run(main())
-        assert tries(app, it) == [("unknown", "handler_error"), ("retryable", "throttled"), ("delivered", "ok")]
-        assert attempts(app, it)[1].flags == ("ruled_out", "told_to_wait")
-        assert ran == [1, 2]
+        assert attempt_outcomes(app, delivery_id) == [
+            ("unknown", "handler_error"),
+            ("retryable", "throttled"),
+            ("delivered", "ok"),
+        ]
+        assert attempts(app, delivery_id)[1].flags == ("ruled_out", "told_to_wait")
+        assert calls == [1, 2]
         assert_verified(app)
 
 
 @pytest.mark.promise("unknown-ruled-out")
-def test_what_was_ruled_out_is_on_record_though_the_lease_ran_out_meanwhile(tmp_path: Path) -> None:
+def test_negative_confirm_is_recorded_even_after_the_lease_expires(tmp_path: Path) -> None:
     """No heartbeat reaches the ledger while the confirm function is asked, and nobody else reaps."""
-    with make(tmp_path, worker=WorkerSettings(slots=4, lease_s=0.4, reap_s=0.05, poll_s=0.05, drain_s=5)) as app:
-        ledger = faulty(app)
+    with make_app(tmp_path, worker=WorkerSettings(slots=4, lease_s=0.4, reap_s=0.05, poll_s=0.05, drain_s=5)) as app:
+        ledger = inject_faulty_ledger(app)
 
-        async def there(context: Context, payload: Any) -> bool:
+        async def confirm(context: Context, payload: Any) -> bool:
             ledger.refuse["extend_sync"] = LedgerUnavailable("cut off")
             await until(lambda: not context.holds_lease())
             return False
 
-        @app.handler("job", policy=Policy(max_attempts=2, base="1ms", cap="1ms"), unknown="confirm", confirm=there)
+        @app.handler("job", policy=Policy(max_attempts=2, base="1ms", cap="1ms"), unknown="confirm", confirm=confirm)
         async def job(context: Context, payload: Any) -> None:
             raise Unknown
 
-        it = app.enqueue("job", key=1).delivery_id
+        delivery_id = app.enqueue("job", key=1).delivery_id
 
         async def main() -> None:
-            async with working(app):
-                await until(lambda: seen(app, it).disposition == "dead")
+            async with running_worker(app):
+                await until(lambda: show_delivery(app, delivery_id).disposition == "dead")
 
         asyncio.run(main())
-        assert tries(app, it) == [("unknown", "handler_error"), ("retryable", "own_fault")]
+        assert attempt_outcomes(app, delivery_id) == [("unknown", "handler_error"), ("retryable", "own_fault")]
         assert query(app, "SELECT cause, ambiguous FROM dead_letter") == [("attempts_exhausted", 0)]
         assert_verified(app)

@@ -39,7 +39,7 @@ def node_modules() -> Path:
 
 
 @pytest.mark.promise("signing-official")
-def test_they_verify_both_schemes_of_one_request(node_modules: Path) -> None:
+def test_official_libraries_verify_both_signature_schemes(node_modules: Path) -> None:
     secret, (private, public) = generate_secret(), generate_keypair()
     now = int(time.time())
     headers = {
@@ -49,21 +49,21 @@ def test_they_verify_both_schemes_of_one_request(node_modules: Path) -> None:
     }
     assert standardwebhooks.Webhook(secret).verify(BODY, headers) == {"order": "Ä-1"}
     assert standardwebhooks.WebhookAsymmetric(ENDPOINT, [public]).verify(BODY, headers) == {"order": "Ä-1"}
-    said = {"secret": secret, "key": public, "endpoint": ENDPOINT, "headers": headers, "body": BODY.decode()}
-    done = subprocess.run(
+    script_input = {"secret": secret, "key": public, "endpoint": ENDPOINT, "headers": headers, "body": BODY.decode()}
+    process = subprocess.run(
         [str(required("Node.js")), "-e", SCRIPT],
         cwd=node_modules,
-        input=json.dumps(said),
+        input=json.dumps(script_input),
         capture_output=True,
         text=True,
         timeout=30,
         check=False,
     )
-    assert (done.stdout, done.returncode) == ("verified\n", 0), done.stderr
+    assert (process.stdout, process.returncode) == ("verified\n", 0), process.stderr
 
 
 @pytest.mark.promise("signing-official")
-def test_what_they_sign_verifies_here_and_for_its_endpoint_alone() -> None:
+def test_official_signature_verifies_only_for_its_endpoint() -> None:
     private, public = generate_keypair()
     at = datetime.now(UTC)
     signer = standardwebhooks.WebhookAsymmetricSigner(private)

@@ -11,10 +11,10 @@ from pathlib import Path
 import psycopg
 import pytest
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
-from tests.acceptance.console_rig import night
-from tests.acceptance.engine_support import assert_verified, drain, until, working
-from tests.acceptance.postgres_callers import WAYS, application, calling, drive, ledger
-from tests.acceptance.test_enqueue_transactions import ASYNC, SYNC, connection, prepared
+from tests.acceptance.console_rig import console_rig
+from tests.acceptance.engine_support import assert_verified, drain, running_worker, until
+from tests.acceptance.postgres_callers import CONNECTION_KINDS, application, caller_transaction, drive, ledger
+from tests.acceptance.test_enqueue_transactions import ASYNC, SYNC, connection, prepared_app
 from tests.services.postgres import PostgresServer
 
 from redrive import Conflict, JobSpec, Redrive
@@ -30,8 +30,8 @@ CONFLICTING = [JobSpec("job", 3, 1, if_pending="replace"), JobSpec("job", 4, 1, 
 
 @pytest.fixture
 def url(postgres: PostgresServer) -> Iterator[str]:
-    with ledger(postgres) as made:
-        yield made
+    with ledger(postgres) as ledger_url:
+        yield ledger_url
 
 
 def pending_payloads(app: Redrive) -> list[bytes]:
@@ -39,11 +39,11 @@ def pending_payloads(app: Redrive) -> list[bytes]:
     return [app.operations.payload(job.id)[1] for job in app.operations.search().items if job.disposition == "waiting"]
 
 
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.full_except("asyncpg", "Django")
-def test_changes_follow_a_postgres_transaction(url: str, way: str) -> None:
+def test_changes_follow_a_postgres_transaction(url: str, driver: str) -> None:
     async def change(commit: bool) -> None:
-        async with calling(url, way) as caller:
+        async with caller_transaction(url, driver) as caller:
             await caller.call(app, "enqueue_many", CHANGES)
             with pytest.raises(Conflict):
                 await caller.call(app, "enqueue_many", CONFLICTING)
@@ -52,15 +52,15 @@ def test_changes_follow_a_postgres_transaction(url: str, way: str) -> None:
     with application(url) as app:
         app.enqueue("job", 1, key=1, if_pending="keep")
         for commit, payload in ((False, b"1"), (True, b"2")):
-            drive(way, change(commit))
+            drive(driver, change(commit))
             assert pending_payloads(app) == [payload]
 
 
-@pytest.mark.parametrize("way", [*SYNC, *ASYNC])
+@pytest.mark.parametrize("driver", [*SYNC, *ASYNC])
 @pytest.mark.full_except("sqlite3", "AsyncSession")
-def test_changes_follow_a_sqlite_transaction(tmp_path: Path, way: str) -> None:
+def test_changes_follow_a_sqlite_transaction(tmp_path: Path, driver: str) -> None:
     def change(commit: bool) -> None:
-        with connection(app.ledger.path, way) as (conn, accept, reject):
+        with connection(app.ledger.path, driver) as (conn, accept, reject):
             app.enqueue_many(CHANGES, connection=conn)
             with pytest.raises(Conflict):
                 app.enqueue_many(CONFLICTING, connection=conn)
@@ -68,22 +68,22 @@ def test_changes_follow_a_sqlite_transaction(tmp_path: Path, way: str) -> None:
 
     async def change_async(commit: bool) -> None:
         engine = create_async_engine(f"sqlite+aiosqlite:///{app.ledger.path}")
-        async with AsyncSession(engine) if way == "AsyncSession" else engine.connect() as conn:
+        async with AsyncSession(engine) if driver == "AsyncSession" else engine.connect() as conn:
             await app.enqueue_many_async(CHANGES, connection=conn)
             await (conn.commit() if commit else conn.rollback())
         await engine.dispose()
 
-    with prepared(tmp_path) as app:
+    with prepared_app(tmp_path) as app:
         app.enqueue("job", 1, key=1, if_pending="keep")
         for commit, payload in ((False, b"1"), (True, b"2")):
-            change(commit) if way in SYNC else asyncio.run(change_async(commit))
+            change(commit) if driver in SYNC else asyncio.run(change_async(commit))
             assert pending_payloads(app) == [payload]
 
 
 @pytest.mark.promise("pending-key-reruns")
 def test_a_job_does_not_start_before_a_merged_enqueue_commits(url: str) -> None:
     async def run_until_delivered(delivery_id: str) -> None:
-        async with working(app):
+        async with running_worker(app):
             await until(lambda: app.operations.show(delivery_id).disposition == "delivered")
 
     with application(url) as app, psycopg.connect(url) as conn:
@@ -122,14 +122,14 @@ def test_a_job_runs_while_transactions_queue_for_its_key(url: str) -> None:
 
     async def work() -> None:
         async with asyncio.timeout(15):
-            await app.work(stop=ran)
+            await app.work(stop=job_ran)
 
-    ran, finished = asyncio.Event(), False
+    job_ran, finished = asyncio.Event(), False
     with application(url) as app, ThreadPoolExecutor(3) as pool:
 
         @app.handler("hot")
         async def hot(context: object, payload: None) -> None:
-            ran.set()
+            job_ran.set()
 
         producers = pool.map(produce, range(3))
         try:
@@ -140,13 +140,16 @@ def test_a_job_runs_while_transactions_queue_for_its_key(url: str) -> None:
 
 
 def test_the_client_passes_options_and_returns_states(tmp_path: Path) -> None:
-    with night(tmp_path / "l.db") as here, closing(AsgiServer(Api(here.app), "127.0.0.1", 0, only=True)) as server:
-        here.app.handler("index")(lambda context, payload: None)
-        with Client(server.address, here.token("ada")) as client:
+    with (
+        console_rig(tmp_path / "l.db") as scenario,
+        closing(AsgiServer(Api(scenario.app), "127.0.0.1", 0, only=True)) as server,
+    ):
+        scenario.app.handler("index")(lambda context, payload: None)
+        with Client(server.address, scenario.token("ada")) as client:
             first = client.enqueue("index", 1, key=1, if_pending="keep")
             assert client.enqueue("index", 2, key=1, debounce=5, max_wait="1m").replaced == first.delivery_id
-            again = client.enqueue("index", 2, key=1, if_pending="keep")
-            assert (again.created, again.state) == (False, "waiting")
+            duplicate = client.enqueue("index", 2, key=1, if_pending="keep")
+            assert (duplicate.created, duplicate.state) == (False, "waiting")
 
 
 def test_a_debounced_task_runs_once_with_the_newest_arguments() -> None:

@@ -59,23 +59,23 @@ def test_every_change_is_indexed(request: pytest.FixtureRequest, tmp_path: Path,
         f"SELECT count(*) FROM {schema}delivery d JOIN {schema}delivery_state s USING (seq)"
         " WHERE d.key = :key AND s.disposition = 0 AND s.fence = 0 AND d.max_attempts = 20"
     )
-    began = time.monotonic()
+    started_at = time.monotonic()
 
     def work(mode: str) -> int:
         return subprocess.run([sys.executable, "-c", WORKER, url, engine_url, mode], timeout=90, check=False).returncode
 
     def produce(seed: int) -> None:
-        choices = random.Random(seed)
+        rng = random.Random(seed)
         while not all(crash.done() for crash in crashes):
-            key = (int(4 * (time.monotonic() - began)) + choices.randrange(4)) % KEYS  # each key has a last change
-            payload = {"id": key, "variant": choices.randrange(2) if key % 4 else 0}
+            key = (int(4 * (time.monotonic() - started_at)) + rng.randrange(4)) % KEYS  # each key has a last change
+            payload = {"id": key, "variant": rng.randrange(2) if key % 4 else 0}
             options = {"key": key, "policy": POLICY, "allow_unknown": True, **OPTIONS[key % 4]}
             with engine.connect() as conn:
                 conn.execute(sa.text("UPDATE item SET version = version + 1 WHERE id = :id"), payload)
                 if seed % 2:
                     app.enqueue("index", payload, connection=conn, **options)
                     time.sleep(0.01)  # workers try to claim the job while the change is uncommitted
-                    (conn.commit if choices.random() < 0.9 else conn.rollback)()
+                    (conn.commit if rng.random() < 0.9 else conn.rollback)()
                 else:
                     conn.commit()
                     app.enqueue("index", payload, **options)

@@ -13,7 +13,7 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.acceptance.engine_support import DEADLINE_S, HOOKS, assert_verified, drain, until
+from tests.acceptance.engine_support import DEADLINE_S, HOOK_POLICY, assert_verified, drain, until
 from tests.acceptance.postgres_callers import application, count, ledger, query
 from tests.services.postgres import PostgresServer
 from tests.services.proxy import Proxy
@@ -28,13 +28,13 @@ from redrive.worker.settings import WorkerSettings
 
 @pytest.fixture
 def url(postgres: PostgresServer) -> Iterator[str]:
-    with ledger(postgres) as made:
-        yield made
+    with ledger(postgres) as ledger_url:
+        yield ledger_url
 
 
 def add_destination(app: Redrive, name: str = "a") -> None:
     app.address_policy = AddressPolicy.build(["127.0.0.0/8"], [9], True)
-    app.destinations.add(name, DestinationSettings("http://127.0.0.1:9/", allow_http=True, policy=HOOKS))
+    app.destinations.add(name, DestinationSettings("http://127.0.0.1:9/", allow_http=True, policy=HOOK_POLICY))
 
 
 def accept(app: Redrive, method: str, key: Any, conn: Any = None) -> Any:
@@ -50,9 +50,9 @@ def accept(app: Redrive, method: str, key: Any, conn: Any = None) -> Any:
 @pytest.mark.parametrize("method", ["enqueue", "publish"])
 @pytest.mark.full_except("enqueue")
 def test_fifty_producers_of_one_key_make_one_delivery_if_any_of_them_commits(url: str, method: str) -> None:
-    dice = random.Random(7)
-    rounds = [[dice.random() < 0.5 for _ in range(50)], [dice.random() < 0.1 for _ in range(50)], [False] * 50]
-    pauses = [dice.choice((0, 0, 0.002)) for _ in range(50)]
+    rng = random.Random(7)
+    rounds = [[rng.random() < 0.5 for _ in range(50)], [rng.random() < 0.1 for _ in range(50)], [False] * 50]
+    pauses = [rng.choice((0, 0, 0.002)) for _ in range(50)]
     with application(url) as app, ThreadPoolExecutor(50) as threads:
         add_destination(app)
         connections = [psycopg.connect(url) for _ in range(50)]
@@ -63,15 +63,15 @@ def test_fifty_producers_of_one_key_make_one_delivery_if_any_of_them_commits(url
                 def produce(n: int, number: int = number, commits: Any = commits, start: Any = start) -> bool | None:
                     conn = connections[n]
                     start.wait()
-                    made = accept(app, method, ("race", number), conn)
+                    result = accept(app, method, ("race", number), conn)
                     time.sleep(pauses[n])
                     if commits[n]:
                         conn.commit()
-                        return bool(made.created)
+                        return bool(result.created)
                     conn.rollback()
                     return None
 
-                created = [answer for answer in threads.map(produce, range(50)) if answer is not None]
+                created = [was_created for was_created in threads.map(produce, range(50)) if was_created is not None]
                 assert created.count(True) == (1 if any(commits) else 0)
                 assert len(created) == sum(commits)
             # Nothing of the last round was kept: its key is free.
@@ -87,18 +87,18 @@ def test_fifty_producers_of_one_key_make_one_delivery_if_any_of_them_commits(url
 @pytest.mark.promise("postgres-dedupe-race")
 @pytest.mark.parametrize("method", ["enqueue", "publish"])
 @pytest.mark.full_except("publish")
-def test_batches_with_the_same_keys_in_another_order_do_not_lock_each_other_out(url: str, method: str) -> None:
+def test_batches_with_the_same_keys_in_different_orders_do_not_deadlock(url: str, method: str) -> None:
     def produce(seed: int) -> int:
         order = list(range(150))
         random.Random(seed).shuffle(order)
         with psycopg.connect(url) as conn:
             start.wait()
             if method == "enqueue":
-                made: list[Any] = app.enqueue_many([JobSpec("job", n, n) for n in order], connection=conn)
+                results: list[Any] = app.enqueue_many([JobSpec("job", n, n) for n in order], connection=conn)
             else:
-                made = app.publish_many([Event("a.b", n, n) for n in order], connection=conn)
+                results = app.publish_many([Event("a.b", n, n) for n in order], connection=conn)
             conn.commit()
-        return sum(each.created for each in made)
+        return sum(result.created for result in results)
 
     start = threading.Barrier(8, timeout=DEADLINE_S)
     with application(url) as app, ThreadPoolExecutor(8) as threads:
@@ -108,7 +108,7 @@ def test_batches_with_the_same_keys_in_another_order_do_not_lock_each_other_out(
 
 
 @pytest.mark.promise("postgres-dedupe-race")
-def test_a_row_that_went_away_meanwhile_is_no_reason_to_say_created(url: str) -> None:
+def test_insert_is_retried_when_the_conflicting_row_disappears(url: str) -> None:
     """Retention may take a tombstone between the insert that it stopped and the look at it."""
     with psycopg.connect(url, autocommit=True) as conn:
         conn.execute("CREATE SCHEMA trap")
@@ -124,8 +124,8 @@ def test_a_row_that_went_away_meanwhile_is_no_reason_to_say_created(url: str) ->
                 )
             )
     with application(url) as app:
-        made = app.enqueue_many([JobSpec("job", n, n) for n in range(2)])
-        assert [each.created for each in made] == [True, True]
+        jobs = app.enqueue_many([JobSpec("job", n, n) for n in range(2)])
+        assert [job.created for job in jobs] == [True, True]
         assert count(url, "redrive.delivery") == 2
         assert [app.publish("a.b", n, event_id=n).created for n in range(2)] == [True, True]
         assert count(url, "redrive.event") == 2
@@ -133,7 +133,7 @@ def test_a_row_that_went_away_meanwhile_is_no_reason_to_say_created(url: str) ->
 
 
 @pytest.mark.promise("enqueue-not-hidden")
-def test_what_is_held_in_an_open_transaction_is_released_though_its_destination_was_enabled_meanwhile(url: str) -> None:
+def test_reconcile_releases_a_delivery_committed_after_its_destination_was_enabled(url: str) -> None:
     with application(url) as app, psycopg.connect(url) as conn:
         add_destination(app)
         app.destinations.disable("a", reason="test")
@@ -152,18 +152,18 @@ def test_what_is_held_in_an_open_transaction_is_released_though_its_destination_
 
 @pytest.mark.promise("enqueue-not-hidden")
 @pytest.mark.full
-def test_an_open_transaction_hides_and_slows_nothing_of_the_same_tenant(url: str) -> None:
+def test_open_transaction_does_not_block_other_work_of_the_same_tenant(url: str) -> None:
     slots = WorkerSettings(slots=50, reap_s=5, drain_s=5, poll_s=0.5)
     with Proxy.start(url) as proxy, application(proxy.url_of(url), worker=slots) as app, psycopg.connect(url) as holder:
         app.enqueue("job", 0, key="known")
         app.enqueue_many([JobSpec("job", n, ("open", n)) for n in range(1000)], connection=holder)
         assert not app.enqueue("job", 0, key="known", connection=holder).created
         app.enqueue_many([JobSpec("job", n, ("committed", n)) for n in range(999)])
-        with psycopg.connect(url, options="-c lock_timeout=100") as other:
-            assert app.enqueue("job", 1, key="other", connection=other).created
-            assert not app.enqueue("job", 0, key="known", connection=other).created
-            assert not app.enqueue("job", 5, key=("committed", 5), connection=other).created
-            other.rollback()
+        with psycopg.connect(url, options="-c lock_timeout=100") as other_conn:
+            assert app.enqueue("job", 1, key="other", connection=other_conn).created
+            assert not app.enqueue("job", 0, key="known", connection=other_conn).created
+            assert not app.enqueue("job", 5, key=("committed", 5), connection=other_conn).created
+            other_conn.rollback()
         drain(app)
         assert query(url, "SELECT disposition, count(*) FROM redrive.delivery_state GROUP BY 1") == [(2, 1000)]
         # As many claims as the slots ask for, and a few that find nothing: none was spent on what is not committed.
@@ -178,9 +178,7 @@ def test_an_open_transaction_hides_and_slows_nothing_of_the_same_tenant(url: str
 @pytest.mark.parametrize("commit", [True, False], ids=["commit", "rollback"])
 @pytest.mark.parametrize("blocked", [1, 30])
 @pytest.mark.full_except("1-commit")
-def test_an_enqueue_that_waits_for_an_open_transaction_keeps_no_other_waiting(
-    url: str, blocked: int, commit: bool
-) -> None:
+def test_enqueue_blocked_by_an_open_transaction_does_not_block_others(url: str, blocked: int, commit: bool) -> None:
     """Though they are all written by the same process, together."""
 
     async def main() -> None:
@@ -210,7 +208,7 @@ def test_an_enqueue_that_waits_for_an_open_transaction_keeps_no_other_waiting(
 
 @pytest.mark.promise("postgres-coalesced")
 @pytest.mark.full
-def test_single_enqueues_from_many_tasks_share_statements_and_get_their_own_answers(url: str) -> None:
+def test_concurrent_enqueues_share_statements_and_get_their_own_results(url: str) -> None:
     async def main(app: Redrive) -> list[Any]:
         return await asyncio.gather(
             *(app.enqueue_async("job", n, key=n) for n in range(1000)),
@@ -234,14 +232,16 @@ def test_single_enqueues_from_many_tasks_share_statements_and_get_their_own_answ
         )
     with Proxy.start(url) as proxy, application(proxy.url_of(url)) as app:
         add_destination(app)
-        answers = asyncio.run(main(app))
-        assert [job.created for job in answers[:1000]] == [True] * 1000
-        assert [job.created for job in answers[1000:1500]] == [False] * 500
-        assert [job.delivery_id for job in answers[1000:1500]] == [job.delivery_id for job in answers[:500]]
-        assert ["no" in str(error) for error in answers[1500:1502]] == [True, True]
-        assert isinstance(answers[1502], Conflict)
-        assert isinstance(answers[1503], InvalidInput)
-        assert [(made.created, len(made.deliveries)) for made in answers[1504:]] == [(True, 1)] * 500
+        results = asyncio.run(main(app))
+        assert [job.created for job in results[:1000]] == [True] * 1000
+        assert [job.created for job in results[1000:1500]] == [False] * 500
+        assert [job.delivery_id for job in results[1000:1500]] == [job.delivery_id for job in results[:500]]
+        assert ["no" in str(error) for error in results[1500:1502]] == [True, True]
+        assert isinstance(results[1502], Conflict)
+        assert isinstance(results[1503], InvalidInput)
+        assert [(publication.created, len(publication.deliveries)) for publication in results[1504:]] == [
+            (True, 1)
+        ] * 500
         assert proxy.executions("accept_2") + proxy.executions("publish_2") < 100
         assert count(url, "redrive.delivery") == 1500
         # In the order in which one task handed them in.
@@ -254,19 +254,19 @@ def test_single_enqueues_from_many_tasks_share_statements_and_get_their_own_answ
 
 
 @pytest.mark.promise("postgres-coalesced")
-def test_many_at_once_cost_no_more_each_than_few(url: str) -> None:
+def test_batch_statement_cost_is_linear_in_batch_size(url: str) -> None:
     """No part of the statement looks at all of them for each of them, whether they are new or were there."""
-    looks: list[int] = []
+    row_counts: list[int] = []
 
-    def look(plan: dict[str, Any]) -> None:
-        looks.append(plan["Actual Loops"] * (plan["Actual Rows"] + plan.get("Rows Removed by Join Filter", 0)))
-        for below in plan.get("Plans", ()):
-            look(below)
+    def collect_row_counts(plan: dict[str, Any]) -> None:
+        row_counts.append(plan["Actual Loops"] * (plan["Actual Rows"] + plan.get("Rows Removed by Join Filter", 0)))
+        for child_plan in plan.get("Plans", ()):
+            collect_row_counts(child_plan)
 
     def notice(diagnostic: psycopg.errors.Diagnostic) -> None:
         _, _, plan = (diagnostic.message_primary or "").partition("plan:\n")
         if plan:
-            look(json.loads(plan)["Plan"])
+            collect_row_counts(json.loads(plan)["Plan"])
 
     with application(url) as app, psycopg.connect(url) as conn:
         add_destination(app)
@@ -284,33 +284,33 @@ def test_many_at_once_cost_no_more_each_than_few(url: str) -> None:
             events = [Event("a.b", number, number) for number in range(first, first + 200)]
             app.publish_many(events, connection=conn)
             app.enqueue_many([JobSpec("job", number, number) for number in range(first, first + 200)], connection=conn)
-    assert 200 <= max(looks) <= 800
+    assert 200 <= max(row_counts) <= 800
     assert count(url, "redrive.delivery") == 600
 
 
 @pytest.mark.promise("postgres-coalesced")
 def test_single_enqueues_from_threads_share_statements(url: str) -> None:
     with Proxy.start(url) as proxy, application(proxy.url_of(url)) as app, ThreadPoolExecutor(40) as threads:
-        made = list(threads.map(lambda n: app.enqueue("job", n % 500, key=n % 500), range(1000)))
-        assert sum(job.created for job in made) == 500
-        assert len({job.delivery_id for job in made}) == 500
+        jobs = list(threads.map(lambda n: app.enqueue("job", n % 500, key=n % 500), range(1000)))
+        assert sum(job.created for job in jobs) == 500
+        assert len({job.delivery_id for job in jobs}) == 500
         assert proxy.executions("accept_2") < 500
         assert query(url, "SELECT sum(duplicates) FROM redrive.repeat_count") == [(500,)]
 
 
 @pytest.mark.promise("postgres-notify-hint")
-def test_notifications_are_few_and_the_last_enqueue_is_followed_by_one(url: str) -> None:
+def test_notifications_are_coalesced_and_one_follows_the_last_enqueue(url: str) -> None:
     with application(url) as app, psycopg.connect(url, autocommit=True) as listener:
         app.enqueue("job", 0, key="first")
         time.sleep(0.05)
         listener.execute("LISTEN redrive")
-        began = time.monotonic()
+        started_at = time.monotonic()
         for n in range(100):
             app.enqueue("job", n, key=n)
-        lasted = time.monotonic() - began
+        elapsed_s = time.monotonic() - started_at
         # What was owed comes within moments of the last commit; nothing comes after that.
-        heard = [note.channel for note in listener.notifies(timeout=0.5)]
-        assert 1 <= len(heard) <= lasted / 0.01 + 2
+        channels = [notification.channel for notification in listener.notifies(timeout=0.5)]
+        assert 1 <= len(channels) <= elapsed_s / 0.01 + 2
         for burst in range(3):
             for n in range(2):
                 app.enqueue("job", n, key=(burst, n))
@@ -324,18 +324,18 @@ def test_notifications_are_few_and_the_last_enqueue_is_followed_by_one(url: str)
 
 
 @pytest.mark.promise("postgres-enqueue-lost-answer")
-@pytest.mark.parametrize("when", ["cut_before", "cut_after"])
+@pytest.mark.parametrize("cut_method", ["cut_before", "cut_after"])
 @pytest.mark.parametrize("key", ["named", UNIQUE], ids=["key", "UNIQUE"])
 @pytest.mark.parametrize("method", ["enqueue", "publish"])
 @pytest.mark.full_except("enqueue-key-cut_after")
-def test_an_answer_that_was_lost_is_given_once_more(url: str, method: str, key: Any, when: str) -> None:
+def test_enqueue_or_publish_is_retried_after_a_lost_response(url: str, method: str, key: Any, cut_method: str) -> None:
     with Proxy.start(url) as proxy, application(proxy.url_of(url)) as app:
         add_destination(app)
         accept(app, method, "warm")
-        fault = getattr(proxy, when)("accept_2" if method == "enqueue" else "publish_2")
-        made = accept(app, method, key)
+        fault = getattr(proxy, cut_method)("accept_2" if method == "enqueue" else "publish_2")
+        result = accept(app, method, key)
         assert fault.done
-        assert made.created
+        assert result.created
         if key is not UNIQUE:
             assert not accept(app, method, key).created
         assert count(url, "redrive.delivery") == 2
@@ -345,10 +345,10 @@ def test_an_answer_that_was_lost_is_given_once_more(url: str, method: str, key: 
 
 @pytest.mark.promise("postgres-enqueue-lost-answer")
 @pytest.mark.parametrize("method", ["enqueue", "publish"])
-def test_a_lost_answer_is_no_excuse_to_claim_what_others_made(url: str, method: str) -> None:
-    with Proxy.start(url) as proxy, application(url) as other, application(proxy.url_of(url)) as app:
-        add_destination(other)
-        accept(other, method, "theirs")
+def test_retry_after_a_lost_response_does_not_report_a_duplicate_as_created(url: str, method: str) -> None:
+    with Proxy.start(url) as proxy, application(url) as other_app, application(proxy.url_of(url)) as app:
+        add_destination(other_app)
+        accept(other_app, method, "theirs")
         with psycopg.connect(url) as conn:
             conn.execute("SET session_replication_role = replica")
             conn.execute("UPDATE redrive.identity SET first_seen = first_seen - 10000000")
@@ -360,7 +360,7 @@ def test_a_lost_answer_is_no_excuse_to_claim_what_others_made(url: str, method: 
 
 @pytest.mark.promise("postgres-enqueue-lost-answer")
 @pytest.mark.full
-def test_enqueues_wait_for_a_server_that_is_away_for_a_moment(own_postgres: PostgresServer) -> None:
+def test_enqueues_wait_out_a_short_server_outage(own_postgres: PostgresServer) -> None:
     # Crash recovery must end within the producers' retry timeout, so leave it no files to sync and little to replay.
     own_postgres.set("fsync", "off")
     with ledger(own_postgres) as url, application(url) as app, ThreadPoolExecutor(20) as threads:
@@ -370,9 +370,9 @@ def test_enqueues_wait_for_a_server_that_is_away_for_a_moment(own_postgres: Post
         stopped = threading.Event()
 
         def produce(n: int) -> list[bool]:
-            made = [app.enqueue("job", n, key=(n, 0)).created]
+            created_flags = [app.enqueue("job", n, key=(n, 0)).created]
             stopped.wait(DEADLINE_S)
-            return [*made, *(app.enqueue("job", n, key=(n, k)).created for k in range(1, 4))]
+            return [*created_flags, *(app.enqueue("job", n, key=(n, k)).created for k in range(1, 4))]
 
         producers = [threads.submit(produce, n) for n in range(20)]
         own_postgres.stop("immediate")

@@ -14,13 +14,13 @@ import sqlalchemy as sa
 from psycopg.rows import dict_row
 from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
-from tests.acceptance.engine_support import FAST, assert_verified, drain, tries
+from tests.acceptance.engine_support import FAST, assert_verified, attempt_outcomes, drain
 from tests.acceptance.postgres_callers import (
     ASYNC,
+    CONNECTION_KINDS,
     SYNC,
-    WAYS,
     application,
-    calling,
+    caller_transaction,
     count,
     django_connection,
     drive,
@@ -38,30 +38,30 @@ from redrive.worker.jobs import LeaseLost
 
 @pytest.fixture
 def url(postgres: PostgresServer) -> Iterator[str]:
-    with ledger(postgres) as made:
-        yield made
+    with ledger(postgres) as ledger_url:
+        yield ledger_url
 
 
 @pytest.mark.promise("postgres-caller-round-trip")
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.full_except("Session")
-def test_a_batch_is_one_statement(url: str, way: str) -> None:
-    async def main(app: Any, through: str) -> None:
-        async with calling(through, way) as caller:
-            sent = proxy.executions()
-            made = await caller.call(app, "enqueue_many", [JobSpec("job", n, n) for n in range(500)])
-            assert proxy.executions() - sent == 1
-            assert [job.created for job in made] == [True] * 500
+def test_a_batch_is_one_statement(url: str, driver: str) -> None:
+    async def main(app: Any, proxy_url: str) -> None:
+        async with caller_transaction(proxy_url, driver) as caller:
+            executions_before = proxy.executions()
+            jobs = await caller.call(app, "enqueue_many", [JobSpec("job", n, n) for n in range(500)])
+            assert proxy.executions() - executions_before == 1
+            assert [job.created for job in jobs] == [True] * 500
             await caller.call(app, "enqueue", "job", 1, key="one")
             await caller.call(app, "publish_many", [Event("a.b", n, n) for n in range(500)])
-            assert proxy.executions() - sent == 3
+            assert proxy.executions() - executions_before == 3
             # Duplicates cost no more.
             await caller.call(app, "enqueue_many", [JobSpec("job", n, n) for n in range(500)])
-            assert proxy.executions() - sent == 4
+            assert proxy.executions() - executions_before == 4
             await caller.commit()
 
     with Proxy.start(url) as proxy, application(url) as app:
-        drive(way, main(app, proxy.url_of(url)))
+        drive(driver, main(app, proxy.url_of(url)))
         assert (count(url, "redrive.delivery"), count(url, "redrive.event")) == (501, 500)
 
 
@@ -75,61 +75,61 @@ def engine_url(url: str, driver: str) -> str:
 @pytest.mark.promise("postgres-caller-checked")
 def test_autocommit_without_a_transaction_is_refused(url: str) -> None:
     async def asynchronous(app: Any) -> None:
-        async def refused(conn: Any) -> None:
+        async def assert_rejected(conn: Any) -> None:
             with pytest.raises(InvalidInput) as caught:
                 await app.enqueue_async("job", 1, key=1, connection=conn)
             assert (caught.value.param, "autocommit" in caught.value.message) == ("connection", True)
 
         async with await psycopg.AsyncConnection.connect(url, autocommit=True) as conn:
-            await refused(conn)
+            await assert_rejected(conn)
             async with conn.transaction():
                 assert (await app.enqueue_async("job", 1, key="psycopg async", connection=conn)).created
-        plain = await asyncpg.connect(url)
-        await refused(plain)
-        async with plain.transaction():
-            assert (await app.enqueue_async("job", 1, key="asyncpg", connection=plain)).created
-        await plain.close()
+        asyncpg_conn = await asyncpg.connect(url)
+        await assert_rejected(asyncpg_conn)
+        async with asyncpg_conn.transaction():
+            assert (await app.enqueue_async("job", 1, key="asyncpg", connection=asyncpg_conn)).created
+        await asyncpg_conn.close()
         for driver in ("psycopg", "asyncpg"):
             engine = create_async_engine(engine_url(url, driver), isolation_level="AUTOCOMMIT")
-            async with engine.connect() as made:
-                await refused(made)
+            async with engine.connect() as sa_conn:
+                await assert_rejected(sa_conn)
             await engine.dispose()
 
     with application(url) as app:
 
-        def refused(conn: Any) -> None:
+        def assert_rejected(conn: Any) -> None:
             with pytest.raises(InvalidInput) as caught:
                 app.enqueue("job", 1, key=1, connection=conn)
             assert (caught.value.param, "autocommit" in caught.value.message) == ("connection", True)
 
         with psycopg.connect(url, autocommit=True) as conn:
-            refused(conn)
+            assert_rejected(conn)
             with conn.transaction():
                 assert app.enqueue("job", 1, key="psycopg", connection=conn).created
         engine = sa.create_engine(engine_url(url, "psycopg"), isolation_level="AUTOCOMMIT")
-        with engine.connect() as made, Session(engine) as session:
-            refused(made)
-            refused(session)
+        with engine.connect() as sa_conn, Session(engine) as session:
+            assert_rejected(sa_conn)
+            assert_rejected(session)
         engine.dispose()
-        with django_connection(url) as own:
-            refused(own)
+        with django_connection(url) as django_conn:
+            assert_rejected(django_conn)
         asyncio.run(asynchronous(app))
         keys = query(url, "SELECT key FROM redrive.delivery ORDER BY key")
         assert keys == [("asyncpg",), ("psycopg",), ("psycopg async",)]
 
 
 @pytest.mark.promise("postgres-caller-checked")
-@pytest.mark.parametrize("way", WAYS)
-def test_the_method_must_suit_the_connection(url: str, way: str) -> None:
+@pytest.mark.parametrize("driver", CONNECTION_KINDS)
+def test_sync_and_async_methods_require_a_matching_connection(url: str, driver: str) -> None:
     async def main(app: Any) -> None:
-        async with calling(url, way) as caller:
+        async with caller_transaction(url, driver) as caller:
             if caller.waits:
-                for act in (
+                for call in (
                     lambda: app.enqueue("job", 1, key=1, connection=caller.conn),
                     lambda: app.publish("a.b", 1, event_id=1, connection=caller.conn),
                 ):
                     with pytest.raises(InvalidInput) as caught:
-                        act()
+                        call()
                     assert (caught.value.param, "_async" in (caught.value.hint or "")) == ("connection", True)
             else:
                 with pytest.raises(InvalidInput) as caught:
@@ -140,33 +140,33 @@ def test_the_method_must_suit_the_connection(url: str, way: str) -> None:
 
     with application(url) as app:
         app.enqueue("job", 1, key="the policy is known")
-        drive(way, main(app))
+        drive(driver, main(app))
 
 
 @pytest.mark.promise("postgres-caller-checked")
-def test_what_is_no_connection_is_refused(url: str) -> None:
-    async def asynchronous(app: Any, given: list[Any]) -> None:
+def test_non_connection_objects_are_rejected(url: str) -> None:
+    async def asynchronous(app: Any, non_connections: list[Any]) -> None:
         engine = create_async_engine(engine_url(url, "asyncpg"))
         async with asyncpg.create_pool(url, min_size=1, max_size=1) as pool, engine.connect() as conn:
-            for each in (*given, pool, engine, conn.begin(), await conn.get_raw_connection()):
+            for candidate in (*non_connections, pool, engine, conn.begin(), await conn.get_raw_connection()):
                 with pytest.raises(InvalidInput) as caught:
-                    await app.enqueue_async("job", 1, key=1, connection=each)
+                    await app.enqueue_async("job", 1, key=1, connection=candidate)
                 assert "is not a connection" in caught.value.message
         await engine.dispose()
 
     engine = sa.create_engine(engine_url(url, "psycopg"))
     with application(url) as app, psycopg.connect(url) as conn, contextlib.closing(engine.raw_connection()):
         app.enqueue("job", 1, key="the policy is known")
-        given = [engine, url, conn.cursor(), object(), sessionmaker(engine), conn.transaction()]
-        for each in given:
+        non_connections = [engine, url, conn.cursor(), object(), sessionmaker(engine), conn.transaction()]
+        for candidate in non_connections:
             with pytest.raises(InvalidInput) as caught:
-                app.enqueue("job", 1, key=1, connection=each)
+                app.enqueue("job", 1, key=1, connection=candidate)
             assert (caught.value.param, "is not a connection" in caught.value.message) == ("connection", True)
-        asyncio.run(asynchronous(app, given))
+        asyncio.run(asynchronous(app, non_connections))
     engine.dispose()
     sqlite = sa.create_engine("sqlite://")
-    with application(url) as app, sqlite.connect() as made, pytest.raises(InvalidInput) as caught:
-        app.enqueue("job", 1, key=1, connection=made)
+    with application(url) as app, sqlite.connect() as sqlite_conn, pytest.raises(InvalidInput) as caught:
+        app.enqueue("job", 1, key=1, connection=sqlite_conn)
     assert "not to the database" in caught.value.message
     sqlite.dispose()
 
@@ -192,7 +192,7 @@ def test_a_closed_connection_is_refused(url: str) -> None:
 # --- peculiar ones that can -----------------------------------------------------------------------------
 
 
-def twice(app: Any, conn: Any) -> None:
+def assert_created_then_duplicate(app: Any, conn: Any) -> None:
     """Created, then a duplicate; a publish with and without deliveries to return."""
     assert app.enqueue("job", {"100%": "$1 %s"}, key=("100%", "$1"), connection=conn).created
     assert not app.enqueue("job", {"100%": "$1 %s"}, key=("100%", "$1"), connection=conn).created
@@ -213,9 +213,9 @@ def twice(app: Any, conn: Any) -> None:
     ],
     ids=lambda options: "-".join(options),
 )
-def test_a_psycopg_connection_of_any_make(url: str, options: Any) -> None:
+def test_psycopg_connection_works_with_any_options(url: str, options: Any) -> None:
     with application(url) as app, psycopg.connect(url, **options) as conn:
-        twice(app, conn)
+        assert_created_then_duplicate(app, conn)
         with conn.transaction(), conn.pipeline():
             assert app.enqueue("job", 1, key="in a pipeline", connection=conn).created
         conn.commit()
@@ -234,12 +234,13 @@ def test_asyncpg_without_prepared_statements_and_sqlalchemy_with_streaming(url: 
     engine = sa.create_engine(engine_url(url, "psycopg"))
     with application(url) as app:
         asyncio.run(asynchronous(app))
-        with engine.connect().execution_options(stream_results=True, yield_per=1) as made:
-            made = made.execution_options(stream_results=True, yield_per=1)
+        with engine.connect().execution_options(stream_results=True, yield_per=1) as streaming_conn:
+            streaming_conn = streaming_conn.execution_options(stream_results=True, yield_per=1)
             assert all(
-                job.created for job in app.enqueue_many([JobSpec("job", n, n) for n in range(9)], connection=made)
+                job.created
+                for job in app.enqueue_many([JobSpec("job", n, n) for n in range(9)], connection=streaming_conn)
             )
-            made.commit()
+            streaming_conn.commit()
         sessions = scoped_session(sessionmaker(engine))
         assert app.enqueue("job", 1, key="scoped", connection=sessions).created
         with sessions.begin_nested():
@@ -253,54 +254,54 @@ def test_asyncpg_without_prepared_statements_and_sqlalchemy_with_streaming(url: 
 # --- effect and outcome together ------------------------------------------------------------------------
 
 
-def handler_in(url: str, way: str, after: Any) -> Any:
+def transactional_handler(url: str, driver: str, after_close: Any) -> Any:
     """A handler whose effect is a row in ``mine``."""
 
     async def work(context: Context) -> None:
-        async with calling(url, way) as caller:
+        async with caller_transaction(url, driver) as caller:
             if caller.waits:
                 await context.complete_in_async(caller.conn)
             else:
                 context.complete_in(caller.conn)
             try:
-                after(context)
+                after_close(context)
             except BaseException:
                 await caller.rollback()
                 raise
             await caller.commit()
 
     def sync(context: Context, payload: Any) -> None:
-        drive(way, work(context))
+        drive(driver, work(context))
 
     async def asynchronous(context: Context, payload: Any) -> None:
         await work(context)
 
-    return asynchronous if way in ASYNC else sync
+    return asynchronous if driver in ASYNC else sync
 
 
 @pytest.mark.promise("postgres-close-in")
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.full_except("psycopg")
-def test_effect_and_outcome_commit_together_or_not_at_all(url: str, way: str) -> None:
-    def look(context: Context) -> None:
+def test_effect_and_outcome_commit_together_or_not_at_all(url: str, driver: str) -> None:
+    def assert_uncommitted(context: Context) -> None:
         assert count(url, "mine") == 0
         assert query(url, "SELECT disposition FROM redrive.delivery_state") == [(1,)]
         if context.attempt == 1:
             raise RuntimeError
 
     with application(url) as app:
-        app.handler("effect", policy=FAST)(handler_in(url, way, look))
+        app.handler("effect", policy=FAST)(transactional_handler(url, driver, assert_uncommitted))
         job = app.enqueue("effect", key=1)
         drain(app)
-        assert tries(app, job.delivery_id) == [("retryable", "handler_error"), ("delivered", "ok")]
+        assert attempt_outcomes(app, job.delivery_id) == [("retryable", "handler_error"), ("delivered", "ok")]
         assert count(url, "mine") == 1
         assert_verified(app)
 
 
 @pytest.mark.promise("postgres-close-in")
-@pytest.mark.parametrize("way", [SYNC[0], "Session", "asyncpg", "AsyncConnection asyncpg"])
+@pytest.mark.parametrize("driver", [SYNC[0], "Session", "asyncpg", "AsyncConnection asyncpg"])
 @pytest.mark.full_except("psycopg")
-def test_close_in_under_a_lost_lease_keeps_nothing(url: str, way: str) -> None:
+def test_close_in_with_a_lost_lease_commits_nothing(url: str, driver: str) -> None:
     lost: list[LeaseLost] = []
 
     def expire(context: Context, payload: Any) -> None:
@@ -314,13 +315,13 @@ def test_close_in_under_a_lost_lease_keeps_nothing(url: str, way: str) -> None:
         assert reaped == [(1,)]
 
     with application(url) as app:
-        inner = handler_in(url, way, lambda context: None)
+        inner = transactional_handler(url, driver, lambda context: None)
 
         @app.handler("effect", policy=FAST)
         async def effect(context: Context, payload: Any) -> None:
             await asyncio.to_thread(expire, context, payload)
             try:
-                if way in ASYNC:
+                if driver in ASYNC:
                     await inner(context, payload)
                 else:
                     await asyncio.to_thread(inner, context, payload)

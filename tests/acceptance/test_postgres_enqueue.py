@@ -7,8 +7,16 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-from tests.acceptance.engine_support import HOOKS, assert_verified, drain
-from tests.acceptance.postgres_callers import WAYS, application, calling, count, drive, ledger, query
+from tests.acceptance.engine_support import HOOK_POLICY, assert_verified, drain
+from tests.acceptance.postgres_callers import (
+    CONNECTION_KINDS,
+    application,
+    caller_transaction,
+    count,
+    drive,
+    ledger,
+    query,
+)
 from tests.services.postgres import PostgresServer
 
 from redrive import Conflict, InvalidInput, Redrive
@@ -24,8 +32,8 @@ TABLES = ("mine", "delivery", "delivery_state", "identity", "event", "repeat", "
 @pytest.fixture
 def url(postgres: PostgresServer) -> Iterator[str]:
     """A ledger, seen from sessions whose search_path ends in its schema."""
-    with ledger(postgres) as made:
-        yield made
+    with ledger(postgres) as ledger_url:
+        yield ledger_url
 
 
 def counts(url: str) -> dict[str, int]:
@@ -35,27 +43,31 @@ def counts(url: str) -> dict[str, int]:
 def add_destination(app: Redrive) -> None:
     """A subscriber to everything; nothing is ever sent to it here."""
     app.address_policy = AddressPolicy.build(["127.0.0.0/8"], [9], True)
-    app.destinations.add("a", DestinationSettings("http://127.0.0.1:9/", allow_http=True, policy=HOOKS))
+    app.destinations.add("a", DestinationSettings("http://127.0.0.1:9/", allow_http=True, policy=HOOK_POLICY))
 
 
 @pytest.mark.promise("postgres-caller-commits")
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.full_except("Connection")
-def test_work_becomes_visible_with_the_callers_transaction_and_not_before(url: str, way: str) -> None:
+def test_work_becomes_visible_with_the_callers_transaction_and_not_before(url: str, driver: str) -> None:
     async def main(app: Redrive) -> None:
         before = counts(url)
-        async with calling(url, way) as caller:
+        async with caller_transaction(url, driver) as caller:
             job = await caller.call(app, "enqueue", "job", {"n": 1}, key=1)
             assert job.created
-            same = await caller.call(app, "enqueue", "job", {"n": 1}, key=1)
-            assert (same.delivery_id, same.created) == (job.delivery_id, False)
-            many = await caller.call(app, "enqueue_many", [JobSpec("job", n, ("n", n)) for n in (1, 2, 2, 3)])
-            assert [each.created for each in many] == [True, True, False, True]
+            duplicate = await caller.call(app, "enqueue", "job", {"n": 1}, key=1)
+            assert (duplicate.delivery_id, duplicate.created) == (job.delivery_id, False)
+            jobs = await caller.call(app, "enqueue_many", [JobSpec("job", n, ("n", n)) for n in (1, 2, 2, 3)])
+            assert [batch_job.created for batch_job in jobs] == [True, True, False, True]
             event = await caller.call(app, "publish", "order.paid", {"n": 1}, event_id=1)
             assert (event.created, len(event.deliveries)) == (True, 1)
-            again = await caller.call(app, "publish_many", [Event("order.paid", {"n": n}, n) for n in (1, 2, 3)])
-            assert [(each.created, len(each.deliveries)) for each in again] == [(False, 1), (True, 1), (True, 1)]
-            assert again[0].deliveries == event.deliveries
+            publications = await caller.call(app, "publish_many", [Event("order.paid", {"n": n}, n) for n in (1, 2, 3)])
+            assert [(publication.created, len(publication.deliveries)) for publication in publications] == [
+                (False, 1),
+                (True, 1),
+                (True, 1),
+            ]
+            assert publications[0].deliveries == event.deliveries
             assert counts(url) == before
             await caller.commit()
         after = {name: number - before[name] for name, number in counts(url).items()}
@@ -74,17 +86,17 @@ def test_work_becomes_visible_with_the_callers_transaction_and_not_before(url: s
 
     with application(url) as app:
         add_destination(app)
-        drive(way, main(app))
+        drive(driver, main(app))
         assert_verified(app)
 
 
 @pytest.mark.promise("postgres-caller-rolls-back")
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.full_except("psycopg")
-def test_work_is_rolled_back_with_the_callers_transaction(url: str, way: str) -> None:
+def test_work_is_rolled_back_with_the_callers_transaction(url: str, driver: str) -> None:
     async def main(app: Redrive) -> None:
         before = counts(url)
-        async with calling(url, way) as caller:
+        async with caller_transaction(url, driver) as caller:
             await caller.call(app, "enqueue", "job", {"n": 1}, key=1)
             await caller.call(app, "enqueue_many", [JobSpec("job", n, ("n", n)) for n in range(3)])
             await caller.call(app, "publish", "order.paid", {"n": 1}, event_id=1)
@@ -94,7 +106,7 @@ def test_work_is_rolled_back_with_the_callers_transaction(url: str, way: str) ->
 
     with application(url) as app:
         add_destination(app)
-        drive(way, main(app))
+        drive(driver, main(app))
         # The keys are as free as before, for other payloads too.
         assert app.enqueue("job", {"n": 2}, key=1).created
         assert app.publish("order.paid", {"n": 2}, event_id=1).created
@@ -102,11 +114,11 @@ def test_work_is_rolled_back_with_the_callers_transaction(url: str, way: str) ->
 
 
 @pytest.mark.promise("postgres-caller-conflict")
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.full_except("psycopg")
-def test_a_conflict_leaves_the_callers_transaction_usable(url: str, way: str) -> None:
+def test_a_conflict_leaves_the_callers_transaction_usable(url: str, driver: str) -> None:
     async def main(app: Redrive) -> None:
-        async with calling(url, way) as caller:
+        async with caller_transaction(url, driver) as caller:
             await caller.call(app, "enqueue", "job", 0, key="before")
             with pytest.raises(Conflict) as caught:
                 await caller.call(app, "enqueue_many", [JobSpec("job", 0, "new"), JobSpec("job", {"n": 2}, 1)])
@@ -127,7 +139,7 @@ def test_a_conflict_leaves_the_callers_transaction_usable(url: str, way: str) ->
         add_destination(app)
         app.enqueue("job", {"n": 1}, key=1)
         app.publish("order.paid", 1, event_id=1)
-        drive(way, main(app))
+        drive(driver, main(app))
         assert query(url, "SELECT n FROM mine ORDER BY n") == [(1,), (2,)]
         keys = query(url, "SELECT key FROM redrive.delivery WHERE event_seq IS NULL ORDER BY seq")
         assert keys == [("1",), ("before",), ("after",)]
@@ -138,11 +150,11 @@ def test_a_conflict_leaves_the_callers_transaction_usable(url: str, way: str) ->
 
 
 @pytest.mark.promise("postgres-caller-rolls-back")
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.full_except("Connection")
-def test_savepoints_of_the_callers_own(url: str, way: str) -> None:
+def test_enqueues_follow_the_callers_savepoints(url: str, driver: str) -> None:
     async def main(app: Redrive) -> None:
-        async with calling(url, way) as caller:
+        async with caller_transaction(url, driver) as caller:
             await caller.execute("SAVEPOINT one")
             await caller.call(app, "enqueue", "job", 1, key=1)
             await caller.call(app, "publish", "a.b", 1, event_id=1)
@@ -157,46 +169,46 @@ def test_savepoints_of_the_callers_own(url: str, way: str) -> None:
             await caller.commit()
 
     with application(url) as app:
-        drive(way, main(app))
+        drive(driver, main(app))
         assert query(url, "SELECT key, payload FROM redrive.delivery ORDER BY seq") == [("1", b"2"), ("3", b"3")]
         assert (count(url, "redrive.event"), count(url, "redrive.repeat")) == (0, 0)
         assert_verified(app)
 
 
 @pytest.mark.promise("postgres-caller-conflict")
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.parametrize("level", ["REPEATABLE READ", "SERIALIZABLE"])
 @pytest.mark.full_except("REPEATABLE READ-psycopg")
-def test_the_callers_snapshot(url: str, way: str, level: str) -> None:
+def test_duplicate_committed_after_the_callers_snapshot_raises_ledger_busy(url: str, driver: str, level: str) -> None:
     """What others committed since it was taken is never a second delivery: the transaction has to be tried again."""
 
     async def main(app: Redrive) -> None:
-        async with calling(url, way, level) as caller:
+        async with caller_transaction(url, driver, level) as caller:
             # The policy is stored, and another process's policies come, after the snapshot was taken.
-            with application(url) as other:
-                other.enqueue("job", 1, key="other")
+            with application(url) as other_app:
+                other_app.enqueue("job", 1, key="other")
             assert (await caller.call(app, "enqueue", "job", 1, key="own")).created
             assert not (await caller.call(app, "enqueue", "job", 1, key="own")).created
             assert (await caller.call(app, "publish", "a.b", 1, event_id="own")).created
             await caller.commit()
-        async with calling(url, way, level) as caller:
+        async with caller_transaction(url, driver, level) as caller:
             assert not (await caller.call(app, "enqueue", "job", 1, key="other")).created
-            with application(url) as other:
-                other.enqueue("job", 1, key="later")
-                other.publish("a.b", 1, event_id="later")
+            with application(url) as other_app:
+                other_app.enqueue("job", 1, key="later")
+                other_app.publish("a.b", 1, event_id="later")
             with pytest.raises(LedgerBusy) as caught:
                 await caller.call(app, "enqueue", "job", 1, key="later")
             assert "rolled back" in caught.value.message
             await caller.rollback()
-        async with calling(url, way, level) as caller:
-            with application(url) as other:
-                other.publish("a.b", 1, event_id="last")
+        async with caller_transaction(url, driver, level) as caller:
+            with application(url) as other_app:
+                other_app.publish("a.b", 1, event_id="last")
             with pytest.raises(LedgerBusy):
                 await caller.call(app, "publish", "a.b", 1, event_id="last")
             await caller.rollback()
 
     with application(url) as app:
-        drive(way, main(app))
+        drive(driver, main(app))
         keys = query(url, "SELECT key FROM redrive.delivery ORDER BY key")
         assert keys == [("later",), ("other",), ("own",)]
         assert count(url, "redrive.event") == 3
@@ -204,10 +216,10 @@ def test_the_callers_snapshot(url: str, way: str, level: str) -> None:
 
 
 @pytest.mark.promise("postgres-caller-checked")
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.full_except("Connection")
 def test_another_database_or_environment_is_refused(
-    url: str, database: str, postgres: PostgresServer, way: str
+    url: str, database: str, postgres: PostgresServer, driver: str
 ) -> None:
     async def main(app: Redrive, foreign: str, same_name: str) -> None:
         for target, error in (
@@ -215,7 +227,7 @@ def test_another_database_or_environment_is_refused(
             (foreign, EnvironmentMismatch),
             (same_name, InvalidInput),  # another ledger, of an environment with the same name
         ):
-            async with calling(target, way) as caller:
+            async with caller_transaction(target, driver) as caller:
                 for method, arguments, key in (("enqueue", ("job", 1), "key"), ("publish", ("a.b", 1), "event_id")):
                     await caller.execute("SAVEPOINT here")
                     with pytest.raises(error) as caught:
@@ -232,20 +244,20 @@ def test_another_database_or_environment_is_refused(
     with ledger(postgres) as foreign, ledger(postgres) as same_name, application(url) as app:
         with psycopg.connect(foreign) as conn:
             conn.execute("UPDATE redrive.ledger SET environment = 'other'")
-        drive(way, main(app, foreign, same_name))
-        for each in (url, foreign, same_name):
-            assert count(each, "redrive.identity") == 0
+        drive(driver, main(app, foreign, same_name))
+        for ledger_url in (url, foreign, same_name):
+            assert count(ledger_url, "redrive.identity") == 0
 
 
 @pytest.mark.promise("postgres-limits", "postgres-caller-conflict")
-@pytest.mark.parametrize("way", WAYS)
-def test_the_callers_session_is_left_as_it_was(url: str, way: str) -> None:
+@pytest.mark.parametrize("driver", CONNECTION_KINDS)
+def test_the_callers_session_is_left_as_it_was(url: str, driver: str) -> None:
     """Its search_path may hide names of ours, and settings of its transaction are its own."""
     names = ("search_path", "lock_timeout", "statement_timeout", "jit", "enable_seqscan", "synchronous_commit")
     show = f"SELECT {', '.join(f'current_setting({chr(39)}{name}{chr(39)})' for name in names)}"
 
     async def main(app: Redrive) -> None:
-        async with calling(url, way) as caller:
+        async with caller_transaction(url, driver) as caller:
             await caller.execute("CREATE SCHEMA trap")
             for table in ("identity", "delivery", "delivery_state", "policy", "event", "ledger", "repeat"):
                 await caller.execute(f"CREATE TABLE trap.{table} (only_here integer)")
@@ -256,24 +268,24 @@ def test_the_callers_session_is_left_as_it_was(url: str, way: str) -> None:
             before = await caller.execute(show)
             for _ in range(2):
                 await caller.call(app, "enqueue", "job", {"n": 1}, key=1)
-                made = await caller.call(app, "publish", "a.b", {"n": 1}, event_id=1)
-                assert made.deliveries[0].startswith("dlv_")
+                publication = await caller.call(app, "publish", "a.b", {"n": 1}, event_id=1)
+                assert publication.deliveries[0].startswith("dlv_")
             assert await caller.execute(show) == before
             await caller.commit()
 
     with application(url) as app:
         add_destination(app)
-        drive(way, main(app))
+        drive(driver, main(app))
         assert (count(url, "redrive.delivery"), count(url, "redrive.repeat")) == (2, 2)
 
 
 @pytest.mark.promise("postgres-limits")
-@pytest.mark.parametrize("way", WAYS)
-def test_a_lock_that_is_not_given_in_time_is_busy(url: str, way: str) -> None:
+@pytest.mark.parametrize("driver", CONNECTION_KINDS)
+def test_lock_timeout_raises_ledger_busy(url: str, driver: str) -> None:
     """Whatever the driver wraps its errors into; and a broken transaction says so."""
 
     async def main(app: Redrive) -> None:
-        async with calling(url, way) as caller:
+        async with caller_transaction(url, driver) as caller:
             await caller.execute("SET LOCAL lock_timeout = 50")
             with pytest.raises(LedgerBusy) as caught:
                 await caller.call(app, "enqueue", "job", 1, key=1)
@@ -285,22 +297,22 @@ def test_a_lock_that_is_not_given_in_time_is_busy(url: str, way: str) -> None:
 
     with application(url) as app, psycopg.connect(url) as holder:
         app.enqueue("job", 1, key=1, connection=holder)
-        drive(way, main(app))
+        drive(driver, main(app))
         holder.commit()
         assert count(url, "redrive.delivery") == 1
 
 
 @pytest.mark.promise("postgres-caller-commits")
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("driver", CONNECTION_KINDS)
 @pytest.mark.full_except("psycopg")
-def test_what_a_caller_committed_is_worked_off(url: str, way: str) -> None:
+def test_job_committed_by_the_caller_is_delivered(url: str, driver: str) -> None:
     async def main(app: Redrive) -> None:
-        async with calling(url, way) as caller:
+        async with caller_transaction(url, driver) as caller:
             await caller.call(app, "enqueue", "job", {"text": "a\0b\\u0000 \N{SNOWMAN}"}, key=1, tenant="Zoe\u0308")
             await caller.commit()
 
     with application(url) as app:
-        drive(way, main(app))
+        drive(driver, main(app))
         drain(app)
         assert query(url, "SELECT disposition FROM redrive.delivery_state") == [(2,)]
         ((payload, tenant),) = query(url, "SELECT payload, tenant FROM redrive.delivery")

@@ -38,54 +38,58 @@ def ledger_of(app: Redrive) -> PostgresLedger:
     return app.ledger
 
 
-async def leased(app: Redrive, count: int) -> tuple[int, list[Lease]]:
+async def claim_leases(app: Redrive, count: int) -> tuple[int, list[Lease]]:
     app.enqueue_many([JobSpec("job", n, key=n) for n in range(count)])
     worker = await app.ledger.register_worker("wrk_test", JOB)
     return worker, (await app.ledger.claim(worker, JOB, LaneDemand(count), LEASE_US)).leases
 
 
-def closing(x: Lease) -> AttemptCompletion:
-    return AttemptCompletion(x.seq, x.fence, x.generation, x.attempt, x.started_at, x.deferrals, DELIVERED, 0.0, 1)
+def closing(lease: Lease) -> AttemptCompletion:
+    return AttemptCompletion(
+        lease.seq, lease.fence, lease.generation, lease.attempt, lease.started_at, lease.deferrals, DELIVERED, 0.0, 1
+    )
 
 
-def hold(conn: psycopg.Connection[Any], seq: int) -> None:
+def lock_row(conn: psycopg.Connection[Any], seq: int) -> None:
     conn.execute("SELECT 1 FROM redrive.delivery_state WHERE seq = %s FOR UPDATE", [seq])
 
 
 @pytest.mark.promise("postgres-held-rows")
-def test_a_row_that_is_held_keeps_no_other_lease_from_being_extended(database: str) -> None:
-    with application(database) as app, psycopg.connect(database) as other:
+def test_locked_row_does_not_block_extending_other_leases(database: str) -> None:
+    with application(database) as app, psycopg.connect(database) as lock_holder:
 
         async def main() -> None:
-            worker, leases = await leased(app, 3)
-            hold(other, leases[1].seq)
+            worker, leases = await claim_leases(app, 3)
+            lock_row(lock_holder, leases[1].seq)
             held = [(lease.seq, lease.fence) for lease in leases]
-            done = await asyncio.to_thread(app.ledger.extend_sync, worker, [*held, (leases[2].seq, 9)], 2 * LEASE_US)
-            assert done.untouched == {leases[1].seq}
-            assert done.lost == set()
-            gone = await asyncio.to_thread(app.ledger.extend_sync, worker, [(leases[0].seq, 9)], LEASE_US)
-            assert gone.lost == {leases[0].seq}
-            until = dict(other.execute("SELECT seq, leased_until FROM redrive.delivery_state").fetchall())
-            assert until[leases[0].seq] > leases[0].leased_until
-            assert until[leases[1].seq] == leases[1].leased_until
+            extension = await asyncio.to_thread(
+                app.ledger.extend_sync, worker, [*held, (leases[2].seq, 9)], 2 * LEASE_US
+            )
+            assert extension.untouched == {leases[1].seq}
+            assert extension.lost == set()
+            stale_extension = await asyncio.to_thread(app.ledger.extend_sync, worker, [(leases[0].seq, 9)], LEASE_US)
+            assert stale_extension.lost == {leases[0].seq}
+            leased_until = dict(lock_holder.execute("SELECT seq, leased_until FROM redrive.delivery_state").fetchall())
+            assert leased_until[leases[0].seq] > leases[0].leased_until
+            assert leased_until[leases[1].seq] == leases[1].leased_until
 
         asyncio.run(main())
 
 
 @pytest.mark.promise("postgres-held-rows")
-def test_a_row_that_is_held_keeps_no_other_outcome_from_being_stored(database: str) -> None:
-    with application(database) as app, psycopg.connect(database) as other:
+def test_locked_row_does_not_block_storing_other_outcomes(database: str) -> None:
+    with application(database) as app, psycopg.connect(database) as lock_holder:
 
         async def main() -> None:
-            worker, leases = await leased(app, 3)
-            hold(other, leases[1].seq)
+            worker, leases = await claim_leases(app, 3)
+            lock_row(lock_holder, leases[1].seq)
             closings = [closing(lease) for lease in leases]
             assert await app.ledger.close_attempts(worker, closings) == [
                 CompletionStatus.APPLIED,
                 CompletionStatus.LATER,
                 CompletionStatus.APPLIED,
             ]
-            other.rollback()
+            lock_holder.rollback()
             assert await app.ledger.close_attempts(worker, closings[1:2]) == [CompletionStatus.APPLIED]
             assert await app.ledger.close_attempts(worker, closings[1:2]) == [CompletionStatus.ALREADY]
 
@@ -94,7 +98,7 @@ def test_a_row_that_is_held_keeps_no_other_outcome_from_being_stored(database: s
 
 @pytest.mark.promise("postgres-held-rows")
 @pytest.mark.full
-def test_work_beside_a_long_transaction_of_a_handler_runs_once(database: str) -> None:
+def test_jobs_run_once_while_another_handler_holds_a_long_transaction(database: str) -> None:
     """A handler closes in its own transaction and goes on in it, for longer than a lease lasts."""
     runs: dict[int, int] = {}
     with application(database, slots=6, lease_s=1.0, reap_s=0.1, drain_s=5.0) as app:
@@ -118,11 +122,11 @@ def test_work_beside_a_long_transaction_of_a_handler_runs_once(database: str) ->
         assert app.operations.verify().ok
 
 
-def test_two_closings_of_one_delivery_in_one_batch_are_both_judged(database: str) -> None:
+def test_only_the_first_of_two_outcomes_for_one_lease_in_a_batch_is_applied(database: str) -> None:
     with application(database) as app:
 
         async def main() -> None:
-            worker, (lease,) = await leased(app, 1)
+            worker, (lease,) = await claim_leases(app, 1)
             unknown = closing(lease)._replace(outcome=DELIVERED.__class__(OutcomeKind.UNKNOWN, DELIVERED.category))
             results = await app.ledger.close_attempts(worker, [unknown, closing(lease)])
             assert results[0] is CompletionStatus.APPLIED
@@ -153,20 +157,20 @@ def test_an_adopted_lease_lasts_as_long_as_the_worker_believes(database: str) ->
 
 
 @pytest.mark.promise("postgres-reconnects")
-def test_an_idle_connection_that_died_costs_nothing(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dead_idle_connection_is_replaced_transparently(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Whatever looks at the connection first: what was never sent is sent on another one."""
     with application(database) as app:
 
         async def main() -> None:
-            worker, leases = await leased(app, 2)
+            worker, leases = await claim_leases(app, 2)
             monkeypatch.setattr("redrive.ledger.postgres.connections.PLANS_S", 0)  # the plan check runs first
-            with psycopg.connect(database, autocommit=True) as other:
-                other.execute(
+            with psycopg.connect(database, autocommit=True) as admin_conn:
+                admin_conn.execute(
                     "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
                     " WHERE datname = current_database() AND pid <> pg_backend_pid()"
                 )
             assert (await app.ledger.claim(worker, JOB, LaneDemand(5), LEASE_US)).leases == []
-            assert set(await app.ledger.close_attempts(worker, [closing(x) for x in leases])) == {
+            assert set(await app.ledger.close_attempts(worker, [closing(lease) for lease in leases])) == {
                 CompletionStatus.APPLIED
             }
             assert (await asyncio.to_thread(app.ledger.extend_sync, worker, [], LEASE_US)).lost == set()
@@ -176,7 +180,7 @@ def test_an_idle_connection_that_died_costs_nothing(database: str, monkeypatch: 
 
 @pytest.mark.promise("claims-not-forgotten")
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
-def test_a_claim_whose_wait_is_cancelled_with_the_whole_loop_is_given_back(
+def test_claim_is_released_when_all_tasks_are_cancelled(
     kind: str, request: pytest.FixtureRequest, tmp_path: Any
 ) -> None:
     url = f"sqlite:///{tmp_path / 'ledger.db'}" if kind == "sqlite" else request.getfixturevalue("database")
@@ -186,17 +190,17 @@ def test_a_claim_whose_wait_is_cancelled_with_the_whole_loop_is_given_back(
 
         async def main() -> None:
             claim = ledger.claim
-            asked = asyncio.Event()
+            claim_started = asyncio.Event()
 
-            async def noticed(*arguments: Any, **rest: Any) -> ClaimResult:
-                asked.set()
-                claimed: ClaimResult = await claim(*arguments, **rest)
+            async def signalling_claim(*arguments: Any, **kwargs: Any) -> ClaimResult:
+                claim_started.set()
+                claimed: ClaimResult = await claim(*arguments, **kwargs)
                 return claimed
 
-            ledger.claim = noticed
+            ledger.claim = signalling_claim
             running = asyncio.create_task(app.work())
             async with asyncio.timeout(10):
-                await asked.wait()
+                await claim_started.wait()
             for task in asyncio.all_tasks():
                 if task is not asyncio.current_task():
                     task.cancel()
@@ -211,11 +215,11 @@ def test_a_claim_whose_wait_is_cancelled_with_the_whole_loop_is_given_back(
         assert app.operations.verify().ok
 
 
-def test_a_wake_up_that_fails_fails_nothing(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_worker_notification_does_not_fail_the_operation(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
     with application(database) as app:
         job = app.enqueue("job", key=1)
 
-        def fail(*arguments: Any, **more: Any) -> None:
+        def fail(*arguments: Any, **kwargs: Any) -> None:
             raise LedgerUnavailable("not now")
 
         monkeypatch.setattr("redrive.ledger.postgres.transact.Transactions.statement", fail)
@@ -223,7 +227,7 @@ def test_a_wake_up_that_fails_fails_nothing(database: str, monkeypatch: pytest.M
         assert app.operations.show(job.delivery_id).disposition == "cancelled"
 
 
-def test_what_was_written_last_is_announced_though_the_process_ends(database: str) -> None:
+def test_last_enqueue_is_notified_before_the_app_closes(database: str) -> None:
     with psycopg.connect(database, autocommit=True) as listener:
         listener.execute("LISTEN redrive")
         with application(database) as app:
@@ -233,5 +237,5 @@ def test_what_was_written_last_is_announced_though_the_process_ends(database: st
                 assert time.monotonic() < deadline
             for key in (1, 2, 3):
                 app.enqueue("job", key=key)
-        heard = list(listener.notifies(timeout=0.5))
-        assert heard, "the end of a burst is not left unannounced"
+        notifications = list(listener.notifies(timeout=0.5))
+        assert notifications, "the end of a burst is not left unannounced"

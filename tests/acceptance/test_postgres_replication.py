@@ -39,8 +39,8 @@ def pair() -> Iterator[Pair]:
 
 
 def check(url: str) -> dict[str, Any]:
-    ran = run("check", "-o", "json", env={"REDRIVE_LEDGER": url})
-    return {finding["check"]: finding for finding in ran.json["checks"]}
+    result = run("check", "-o", "json", env={"REDRIVE_LEDGER": url})
+    return {finding["check"]: finding for finding in result.json["checks"]}
 
 
 def failures(url: str) -> set[str]:

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from tests.acceptance.engine_support import make, seen
-from tests.acceptance.postgres_callers import application, ledger, nothing, query
+from tests.acceptance.engine_support import make_app, show_delivery
+from tests.acceptance.postgres_callers import application, ledger, noop_handler, query
 from tests.services.postgres import PostgresServer
 
 from redrive import InvalidInput, Redrive
@@ -43,65 +43,78 @@ EVENTS = (
 
 
 @pytest.fixture(scope="module")
-def both(tmp_path_factory: pytest.TempPathFactory, postgres: PostgresServer) -> Iterator[tuple[Redrive, Redrive]]:
+def both_apps(tmp_path_factory: pytest.TempPathFactory, postgres: PostgresServer) -> Iterator[tuple[Redrive, Redrive]]:
     """The same application on a file and on a server."""
-    with make(tmp_path_factory.mktemp("text")) as one, ledger(postgres) as url, application(url) as other:
-        one.handler("job")(nothing)
-        yield one, other
+    with (
+        make_app(tmp_path_factory.mktemp("text")) as sqlite_app,
+        ledger(postgres) as url,
+        application(url) as postgres_app,
+    ):
+        sqlite_app.handler("job")(noop_handler)
+        yield sqlite_app, postgres_app
 
 
-def kept(app: Redrive, statement: str) -> list[tuple[Any, ...]]:
+def stored_rows(app: Redrive, statement: str) -> list[tuple[Any, ...]]:
     if app.url.startswith("sqlite"):
         with contextlib.closing(sqlite3.connect(app.url.removeprefix("sqlite:///"))) as conn:
             return conn.execute(statement.format("")).fetchall()
     return query(app.url, statement.format("redrive."))
 
 
-def answer(app: Redrive, method: str, *arguments: Any, **named: Any) -> Any:
+def result_or_error(app: Redrive, method: str, *arguments: Any, **kwargs: Any) -> Any:
     """What a call returned or refused, to be compared."""
     try:
-        return getattr(app, method)(*arguments, **named)
+        return getattr(app, method)(*arguments, **kwargs)
     except RedriveError as exc:
         return type(exc), exc.code, exc.param, exc.message
 
 
-def same(both: tuple[Redrive, Redrive], method: str, *arguments: Any, **named: Any) -> Any:
-    one, other = (answer(app, method, *arguments, **named) for app in both)
-    assert one == other
-    return one
+def call_on_both(apps: tuple[Redrive, Redrive], method: str, *arguments: Any, **kwargs: Any) -> Any:
+    sqlite_result, postgres_result = (result_or_error(app, method, *arguments, **kwargs) for app in apps)
+    assert sqlite_result == postgres_result
+    return sqlite_result
 
 
 @pytest.mark.promise("postgres-same-text")
-def test_every_text_that_one_ledger_keeps_the_other_keeps(both: tuple[Redrive, Redrive]) -> None:
+def test_both_ledgers_store_text_identically(both_apps: tuple[Redrive, Redrive]) -> None:
     for n, text in enumerate(TEXTS):
-        same(both, "enqueue", "job", {"text": text, text: [text]}, key=text)
-        same(both, "enqueue", "job", text, key=(text, n, (text, b"\0", None)), tenant=f"t{n} {text}".strip()[:200])
-        same(both, "enqueue", "job", text, key=("scope", n), scope=f"s{n} {text}".strip()[:200])
-        same(both, "enqueue", "job", text, key=("destination", n), destination=f"d{n} {text}".strip()[:200])
-        same(both, "publish", "a.b", {"text": text}, event_id=text)
-        same(both, "publish", "a.b", text, event_id=("raw", text), content_type="text/plain")
-        same(
-            both, "publish", "a.b", json.dumps({text: text}), event_id=("json", n), tenant=f"t{n} {text}".strip()[:200]
+        call_on_both(both_apps, "enqueue", "job", {"text": text, text: [text]}, key=text)
+        call_on_both(
+            both_apps, "enqueue", "job", text, key=(text, n, (text, b"\0", None)), tenant=f"t{n} {text}".strip()[:200]
         )
-    assert kept(both[0], FACTS) == kept(both[1], FACTS)
-    assert kept(both[0], EVENTS) == kept(both[1], EVENTS)
-    keys = [row[6] for row in kept(both[1], FACTS)]
+        call_on_both(both_apps, "enqueue", "job", text, key=("scope", n), scope=f"s{n} {text}".strip()[:200])
+        call_on_both(
+            both_apps, "enqueue", "job", text, key=("destination", n), destination=f"d{n} {text}".strip()[:200]
+        )
+        call_on_both(both_apps, "publish", "a.b", {"text": text}, event_id=text)
+        call_on_both(both_apps, "publish", "a.b", text, event_id=("raw", text), content_type="text/plain")
+        call_on_both(
+            both_apps,
+            "publish",
+            "a.b",
+            json.dumps({text: text}),
+            event_id=("json", n),
+            tenant=f"t{n} {text}".strip()[:200],
+        )
+    assert stored_rows(both_apps[0], FACTS) == stored_rows(both_apps[1], FACTS)
+    assert stored_rows(both_apps[0], EVENTS) == stored_rows(both_apps[1], EVENTS)
+    keys = [row[6] for row in stored_rows(both_apps[1], FACTS)]
     assert keys[0] == "a\N{SYMBOL FOR NULL}b"
     assert "\N{PILE OF POO}" * 200 in keys
     assert not any("\0" in key for key in keys)
 
 
 @pytest.mark.promise("postgres-same-text")
-def test_what_is_no_text_is_refused_by_both(both: tuple[Redrive, Redrive]) -> None:
+def test_both_ledgers_reject_invalid_text(both_apps: tuple[Redrive, Redrive]) -> None:
     for bad in ("\ud800", "a\udfff"):
-        assert same(both, "enqueue", "job", 1, key=bad)[0] is InvalidInput
-        assert same(both, "enqueue", "job", 1, key=1, tenant=bad)[0] is InvalidInput
-        assert same(both, "enqueue", "job", {"a": bad}, key=1)[0] is PayloadInvalid
-        assert same(both, "publish", "a.b", bad, event_id=1)[0] is InvalidInput
-        assert same(both, "publish", "a.b", json.dumps(bad), event_id=1)[0] is PayloadInvalid
+        assert call_on_both(both_apps, "enqueue", "job", 1, key=bad)[0] is InvalidInput
+        assert call_on_both(both_apps, "enqueue", "job", 1, key=1, tenant=bad)[0] is InvalidInput
+        assert call_on_both(both_apps, "enqueue", "job", {"a": bad}, key=1)[0] is PayloadInvalid
+        assert call_on_both(both_apps, "publish", "a.b", bad, event_id=1)[0] is InvalidInput
+        assert call_on_both(both_apps, "publish", "a.b", json.dumps(bad), event_id=1)[0] is PayloadInvalid
     for bad in ("a\0b", "", " a", "a\n"):
-        assert same(both, "enqueue", "job", 1, key=1, tenant=bad)[0] is InvalidInput
-        assert same(both, "enqueue", "job", 1, key=1, scope=bad)[0] is InvalidInput
+        assert call_on_both(both_apps, "enqueue", "job", 1, key=1, tenant=bad)[0] is InvalidInput
+        assert call_on_both(both_apps, "enqueue", "job", 1, key=1, scope=bad)[0] is InvalidInput
 
 
 text = st.text(max_size=260)
@@ -119,29 +132,31 @@ payloads = st.recursive(
 @settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(keys, payloads, text | st.just("t"))
 @pytest.mark.full
-def test_both_ledgers_give_the_same_answers(both: tuple[Redrive, Redrive], key: Any, payload: Any, tenant: str) -> None:
-    made = same(both, "enqueue", "job", payload, key=key, tenant=tenant)
-    same(both, "enqueue", "job", [payload], key=key, tenant=tenant)
-    same(both, "publish", "a.b", payload, event_id=key, tenant=tenant)
-    if not isinstance(made, tuple):
-        one, other = (seen(app, made.delivery_id) for app in both)
-        assert (one.key, one.tenant) == (other.key, other.tenant)
-        assert both[0].operations.payload(made.delivery_id) == both[1].operations.payload(made.delivery_id)
+def test_both_ledgers_return_the_same_results(
+    both_apps: tuple[Redrive, Redrive], key: Any, payload: Any, tenant: str
+) -> None:
+    job = call_on_both(both_apps, "enqueue", "job", payload, key=key, tenant=tenant)
+    call_on_both(both_apps, "enqueue", "job", [payload], key=key, tenant=tenant)
+    call_on_both(both_apps, "publish", "a.b", payload, event_id=key, tenant=tenant)
+    if not isinstance(job, tuple):
+        sqlite_view, postgres_view = (show_delivery(app, job.delivery_id) for app in both_apps)
+        assert (sqlite_view.key, sqlite_view.tenant) == (postgres_view.key, postgres_view.tenant)
+        assert both_apps[0].operations.payload(job.delivery_id) == both_apps[1].operations.payload(job.delivery_id)
 
 
 @pytest.mark.promise("postgres-same-text")
 @pytest.mark.parametrize("bad", ["a\0b", "\ud800"])
-def test_reasons_and_actors_that_cannot_be_kept_are_refused_by_both(both: tuple[Redrive, Redrive], bad: str) -> None:
-    for n, named in enumerate(({"reason": bad}, {"reason": "fine", "actor": bad})):
+def test_both_ledgers_reject_unstorable_reasons_and_actors(both_apps: tuple[Redrive, Redrive], bad: str) -> None:
+    for n, kwargs in enumerate(({"reason": bad}, {"reason": "fine", "actor": bad})):
         refused = []
-        for app in both:
+        for app in both_apps:
             job = app.enqueue("job", 1, key=("cancel", bad.encode("utf-8", "replace"), n))
             with pytest.raises(InvalidInput) as caught:
-                app.operations.cancel(job.delivery_id, **named)
+                app.operations.cancel(job.delivery_id, **kwargs)
             refused.append((caught.value.param, caught.value.message))
-            assert seen(app, job.delivery_id).disposition == "waiting"
+            assert show_delivery(app, job.delivery_id).disposition == "waiting"
         assert refused[0] == refused[1]
-        assert refused[0][0] in named
-    for app in both:
+        assert refused[0][0] in kwargs
+    for app in both_apps:
         with pytest.raises(InvalidInput):
             Redrive(app.url, producer=bad)

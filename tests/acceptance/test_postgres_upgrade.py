@@ -10,7 +10,7 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.acceptance.test_rolling_deploy import LATEST, RELEASES, Release, this
+from tests.acceptance.test_rolling_deploy import LATEST, RELEASES, Release, current_release
 from tests.compatibility.record import extract
 from tests.services.postgres import PostgresServer
 
@@ -84,25 +84,32 @@ CATALOGUE = {
 def catalogue(url: str) -> dict[str, list[Any]]:
     """Everything that the schema consists of."""
     with psycopg.connect(url) as conn:
-        return {what: sorted(map(repr, conn.execute(text.encode()).fetchall())) for what, text in CATALOGUE.items()}
+        return {
+            object_kind: sorted(map(repr, conn.execute(text.encode()).fetchall()))
+            for object_kind, text in CATALOGUE.items()
+        }
 
 
-def look(url: str) -> tuple[dict[str, int], dict[str, str]]:
+def ledger_state(url: str) -> tuple[dict[str, int], dict[str, str]]:
     """How many deliveries are in each disposition, all of them sound; and what `redrive check` says of the schema."""
     app = Redrive(url)
-    found = app.operations.status().dispositions
+    dispositions = app.operations.status().dispositions
     assert app.operations.verify().ok
     app.close()
-    states = {one.check: one.state for one in opening.look(url, "development") if one.check in ("schema", "functions")}
-    return {word: count.count for word, count in found.items() if count.count}, states
+    states = {
+        finding.check: finding.state
+        for finding in opening.look(url, "development")
+        if finding.check in ("schema", "functions")
+    }
+    return {disposition: count.count for disposition, count in dispositions.items() if count.count}, states
 
 
 @pytest.fixture(scope="module", params=RELEASES[1:], ids=lambda release: release["version"])
 def source(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> str:
     """The folder of an earlier release's code. 0.1.0 had no PostgreSQL."""
-    place = tmp_path_factory.mktemp("release")
-    extract(request.param["commit"], place)
-    return str(place / "src")
+    directory = tmp_path_factory.mktemp("release")
+    extract(request.param["commit"], directory)
+    return str(directory / "src")
 
 
 @pytest.fixture
@@ -116,13 +123,13 @@ def old(source: str, tmp_path: Path, database: str) -> Iterator[Release]:
 
 @pytest.fixture
 def new(tmp_path: Path) -> Iterator[Release]:
-    release = this(tmp_path)
+    release = current_release(tmp_path)
     yield release
     release.stop()
 
 
 @pytest.fixture
-def fresh(postgres: PostgresServer) -> Iterator[dict[str, list[Any]]]:
+def fresh_catalogue(postgres: PostgresServer) -> Iterator[dict[str, list[Any]]]:
     """The catalogue of a ledger that this release has made."""
     name = postgres.create_database()
     opening.create(postgres.url(name), "development")
@@ -132,38 +139,38 @@ def fresh(postgres: PostgresServer) -> Iterator[dict[str, list[Any]]]:
 
 @pytest.mark.promise("deploy-earlier-ledger", "postgres-functions")
 @pytest.mark.full_except(LATEST)
-def test_an_earlier_releases_ledger_becomes_what_a_new_one_is(
-    old: Release, new: Release, database: str, fresh: dict[str, list[Any]]
+def test_upgraded_ledger_has_the_same_schema_as_a_new_one(
+    old: Release, new: Release, database: str, fresh_catalogue: dict[str, list[Any]]
 ) -> None:
     filled = old.script(FILL)
     assert filled.returncode == -signal.SIGKILL, filled.stderr
     pending = [step.label for step in opening.pending(database).todo]
     failed = {finding.check for finding in opening.look(database, "development") if finding.state == "failed"}
     if not pending:
-        assert look(database) == (dict.fromkeys(DISPOSITIONS, 1), {"schema": "ok"})
+        assert ledger_state(database) == (dict.fromkeys(DISPOSITIONS, 1), {"schema": "ok"})
     elif pending == ["functions"] and "functions" not in failed:  # only their bodies have changed
-        assert look(database) == (dict.fromkeys(DISPOSITIONS, 1), {"schema": "ok", "functions": "warning"})
+        assert ledger_state(database) == (dict.fromkeys(DISPOSITIONS, 1), {"schema": "ok", "functions": "warning"})
     else:
         with pytest.raises(LedgerVersion, match="this release needs"):
-            look(database)
+            ledger_state(database)
     opening.create(database, "development")
-    assert catalogue(database) == fresh
-    assert look(database) == (dict.fromkeys(DISPOSITIONS, 1), {"schema": "ok"})
+    assert catalogue(database) == fresh_catalogue
+    assert ledger_state(database) == (dict.fromkeys(DISPOSITIONS, 1), {"schema": "ok"})
     # The earlier release goes on beside this one, and undoes nothing.
     shared = old.script(SHARE)
     assert shared.returncode == 0, shared.stderr
-    assert catalogue(database) == fresh
+    assert catalogue(database) == fresh_catalogue
     new.ok("worker", "--until-idle", "-q")
-    assert look(database) == ({"delivered": 4, "no_op": 1, "dead": 1, "cancelled": 1}, {"schema": "ok"})
+    assert ledger_state(database) == ({"delivered": 4, "no_op": 1, "dead": 1, "cancelled": 1}, {"schema": "ok"})
 
 
 @pytest.mark.promise("postgres-functions")
 @pytest.mark.full_except(LATEST)
 def test_an_earlier_release_works_on_a_new_ledger_and_undoes_nothing(
-    old: Release, database: str, fresh: dict[str, list[Any]]
+    old: Release, database: str, fresh_catalogue: dict[str, list[Any]]
 ) -> None:
     opening.create(database, "development")
     shared = old.script(SHARE)
     assert shared.returncode == 0, shared.stderr
-    assert catalogue(database) == fresh
-    assert look(database) == ({"delivered": 1}, {"schema": "ok"})
+    assert catalogue(database) == fresh_catalogue
+    assert ledger_state(database) == ({"delivered": 1}, {"schema": "ok"})

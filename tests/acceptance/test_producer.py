@@ -14,7 +14,7 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import async_scoped_session, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import scoped_session, sessionmaker
 from tests.acceptance.cli_rig import ok, run
-from tests.acceptance.postgres_callers import nothing
+from tests.acceptance.postgres_callers import noop_handler
 
 from redrive import Conflict, InvalidInput, Redrive
 from redrive.app import Job, JobSpec, Publication
@@ -23,31 +23,33 @@ from redrive.webhooks.publish import Event
 from redrive.webhooks.settings import DestinationSettings
 
 PAGE = Path(__file__).parents[2] / "docs" / "sql.md"
-Many = Callable[[Iterable[Any]], list[Any]]
+BatchMethod = Callable[[Iterable[Any]], list[Any]]
 
 
 @pytest.fixture(params=["sqlite", "postgres"])
 def url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
-    made: str = f"sqlite:///{tmp_path / 'l.db'}" if request.param == "sqlite" else request.getfixturevalue("database")
-    return made
+    ledger_url: str = (
+        f"sqlite:///{tmp_path / 'l.db'}" if request.param == "sqlite" else request.getfixturevalue("database")
+    )
+    return ledger_url
 
 
 @pytest.fixture
 def app(url: str) -> Iterator[Redrive]:
-    with Redrive(url) as made:
-        made.init()
-        made.handler("job")(nothing)
-        yield made
+    with Redrive(url) as application:
+        application.init()
+        application.handler("job")(noop_handler)
+        yield application
 
 
-def accepted(app: Redrive) -> int:
+def accepted_count(app: Redrive) -> int:
     return app.operations.status().accepted.count
 
 
 # --- many at once
 
 
-def calls(app: Redrive) -> dict[str, tuple[Many, Callable[[int, Any], Any]]]:
+def batch_methods(app: Redrive) -> dict[str, tuple[BatchMethod, Callable[[int, Any], Any]]]:
     """Each call that takes many, and what makes one of them from a key and a payload."""
 
     def job(key: int, payload: Any = 0) -> JobSpec:
@@ -67,40 +69,40 @@ def calls(app: Redrive) -> dict[str, tuple[Many, Callable[[int, Any], Any]]]:
 @pytest.mark.promise("enqueue-any-iterable")
 @pytest.mark.parametrize("call", ["enqueue_many", "enqueue_many_async", "publish_many", "publish_many_async"])
 @pytest.mark.full_except("sqlite", "postgres-enqueue_many_async")
-def test_any_iterable_will_do(app: Redrive, call: str) -> None:
-    many, one = calls(app)[call]
-    for kind in (
+def test_batch_methods_accept_any_iterable(app: Redrive, call: str) -> None:
+    submit_batch, make_spec = batch_methods(app)[call]
+    for make_iterable in (
         iter,
         tuple,
-        lambda found: dict(enumerate(found)).values(),
-        lambda found: map(id, []),
+        lambda specs: dict(enumerate(specs)).values(),
+        lambda specs: map(id, []),
     ):
-        many(kind([]))
-    made = many(one(n, 0) for n in range(3))
-    assert [type(each) for each in made] == [Job if "enqueue" in call else Publication] * 3
-    assert all(each.created for each in made)
-    again = many(dict.fromkeys(one(n, 0) for n in range(4)))
-    assert [each.created for each in again] == [False, False, False, True]
+        submit_batch(make_iterable([]))
+    results = submit_batch(make_spec(n, 0) for n in range(3))
+    assert [type(result) for result in results] == [Job if "enqueue" in call else Publication] * 3
+    assert all(result.created for result in results)
+    second_results = submit_batch(dict.fromkeys(make_spec(n, 0) for n in range(4)))
+    assert [result.created for result in second_results] == [False, False, False, True]
     with pytest.raises(Conflict):
-        many(one(n, 1 - min(n, 1)) for n in (9, 0))
-    assert many(one(n, 0) for n in (9,))[0].created, "nothing of a refused call was accepted"
+        submit_batch(make_spec(n, 1 - min(n, 1)) for n in (9, 0))
+    assert submit_batch(make_spec(n, 0) for n in (9,))[0].created, "nothing of a refused call was accepted"
 
 
 @pytest.mark.promise("enqueue-any-iterable")
 @pytest.mark.parametrize("call", ["enqueue_many", "publish_many"])
 @pytest.mark.full_except("sqlite")
 def test_an_iterable_that_fails_accepts_nothing(app: Redrive, call: str) -> None:
-    many, one = calls(app)[call]
+    submit_batch, make_spec = batch_methods(app)[call]
 
     def broken() -> Iterator[Any]:
-        yield one(1, 0)
+        yield make_spec(1, 0)
         raise OSError("the file that the specs come from")
 
     with pytest.raises(OSError, match="specs"):
-        many(broken())
+        submit_batch(broken())
     with pytest.raises(PayloadInvalid):
-        many(one(n, payload) for n, payload in enumerate((0, float("nan"))))
-    assert many([one(1, 0)])[0].created
+        submit_batch(make_spec(n, payload) for n, payload in enumerate((0, float("nan"))))
+    assert submit_batch([make_spec(1, 0)])[0].created
 
 
 # --- sessions of SQLAlchemy that stand for a thread's or a task's own
@@ -120,7 +122,7 @@ def test_a_scoped_session_is_a_session(app: Redrive, url: str) -> None:
         assert app.enqueue("job", key=1, connection=session).created is created
         assert app.publish("order.paid", {}, event_id=1, connection=session).created is created
         end()
-    assert accepted(app) == 1
+    assert accepted_count(app) == 1
 
     async def waits() -> None:
         with pytest.raises(InvalidInput, match="not an async connection"):
@@ -146,7 +148,7 @@ def test_an_async_scoped_session_is_an_async_session(app: Redrive, url: str) -> 
         await engine.dispose()
 
     asyncio.run(main())
-    assert accepted(app) == 1
+    assert accepted_count(app) == 1
 
 
 # --- a role that may only produce
@@ -171,7 +173,7 @@ def producers_url(database: str) -> Iterator[str]:
 
 
 @pytest.mark.promise("enqueue-no-error-after-acceptance")
-def test_the_command_line_reports_what_was_accepted_though_it_may_not_look(
+def test_cli_enqueues_and_publishes_with_only_producer_grants(
     producers_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -181,16 +183,16 @@ def test_the_command_line_reports_what_was_accepted_though_it_may_not_look(
     assert "nothing was added" in ok(*job, "a").out
     assert ok(*job, "b", "-o", "json").json["created"] is True
     assert "published: 1 delivery" in ok("publish", "paid", "1", "--event-id", "a").out
-    shown = ok("publish", "paid", "1", "--event-id", "b", "-o", "json").json
-    assert (shown["created"], len(shown["deliveries"]), shown["over_ceiling"]) == (True, 1, None)
+    published = ok("publish", "paid", "1", "--event-id", "b", "-o", "json").json
+    assert (published["created"], len(published["deliveries"]), published["over_ceiling"]) == (True, 1, None)
     assert run(*job, "").code == 2
 
 
 @pytest.mark.promise("enqueue-no-error-after-acceptance")
-def test_counting_refused_calls_never_fails_what_was_accepted(database: str) -> None:
+def test_failure_to_count_rejections_does_not_fail_valid_enqueues(database: str) -> None:
     with Redrive(database) as app:
         app.init()
-        app.handler("job")(nothing)
+        app.handler("job")(noop_handler)
         with psycopg.connect(database, autocommit=True) as conn:
             conn.execute("ALTER TABLE redrive.rejection ADD CONSTRAINT full_up CHECK (count < 1) NOT VALID")
             for key in range(3):
@@ -215,7 +217,7 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Redrive:
         (tmp_path / folder).mkdir()
     monkeypatch.chdir(tmp_path / "made")
     app = Redrive("sqlite:///a%20b.db")
-    app.handler("job")(nothing)
+    app.handler("job")(noop_handler)
     return app
 
 
@@ -224,7 +226,7 @@ def files(folder: Path) -> list[str]:
 
 
 @pytest.mark.promise("ledger-relative-path")
-def test_a_program_that_goes_to_its_data_first_has_its_ledger_there(
+def test_relative_ledger_path_resolves_against_the_directory_at_first_use(
     shop: Redrive, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shop.init()  # somebody's in the folder of the program, which is not meant
@@ -233,19 +235,19 @@ def test_a_program_that_goes_to_its_data_first_has_its_ledger_there(
     shop.init()
     monkeypatch.chdir(tmp_path / "other")
     shop.enqueue("job", key=1)
-    assert accepted(shop) == 1
+    assert accepted_count(shop) == 1
     shop.run(until_idle=True)
     shop.close()
     assert files(tmp_path) == ["data/a b.db", "made/a b.db"]
     for folder, count in (("made", 0), ("data", 1)):
         monkeypatch.chdir(tmp_path / folder)
-        assert accepted(shop) == count, "the one in the current folder comes first"
+        assert accepted_count(shop) == count, "the one in the current folder comes first"
         shop.close()
     assert shop.url == "sqlite:///a%20b.db"
 
 
 @pytest.mark.promise("ledger-relative-path")
-def test_a_daemon_that_left_the_folder_of_its_ledger_finds_it(
+def test_relative_ledger_path_still_resolves_after_chdir_to_root(
     shop: Redrive, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with Redrive(shop.url) as init:
@@ -253,22 +255,22 @@ def test_a_daemon_that_left_the_folder_of_its_ledger_finds_it(
     monkeypatch.chdir("/")
     for key in (1, 2):
         shop.enqueue("job", key=key)
-        assert accepted(shop) == key
+        assert accepted_count(shop) == key
         shop.close()
     assert files(tmp_path) == ["made/a b.db"]
 
 
 @pytest.mark.promise("ledger-relative-path")
-def test_no_work_goes_to_another_ledger_where_that_of_the_current_folder_is_missing(
+def test_missing_ledger_in_the_current_directory_does_not_fall_back_to_another(
     shop: Redrive, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with Redrive(shop.url) as somebody:
-        somebody.init()
+    with Redrive(shop.url) as other_app:
+        other_app.init()
     monkeypatch.chdir(tmp_path / "data")  # where no volume is mounted, or ``redrive init`` never ran
     with pytest.raises(NotFound, match=r"data/a b\.db does not exist"):
         shop.enqueue("job", key=1)
     monkeypatch.chdir(tmp_path / "made")
-    assert accepted(shop) == 0
+    assert accepted_count(shop) == 0
     shop.close()
 
 

@@ -15,21 +15,21 @@ from tests.acceptance.engine_support import (
     FAST,
     ONCE,
     SECRET,
-    Got,
+    ReceivedRequest,
     Reply,
     assert_verified,
+    attempt_outcomes,
     attempts,
-    dead,
+    dead_letters,
     drain,
-    faulty,
-    make,
+    inject_faulty_ledger,
+    make_app,
     query,
     rig,
-    seen,
+    running_worker,
     settings,
-    tries,
+    show_delivery,
     until,
-    working,
 )
 
 from redrive import Conflict, Context, Redrive, Retry
@@ -43,14 +43,14 @@ from redrive.worker.settings import WorkerSettings
 
 
 @pytest.mark.promise("identity-tombstone")
-def test_an_identity_outlives_its_delivery_and_keeps_later_duplicates_out(tmp_path: Path) -> None:
+def test_idempotency_key_still_deduplicates_after_its_delivery_is_purged(tmp_path: Path) -> None:
     """As after retention: every row of the delivery is gone, but for its ID and payload hash."""
-    ran: list[Any] = []
-    with make(tmp_path) as app:
+    payloads: list[Any] = []
+    with make_app(tmp_path) as app:
 
         @app.handler("job", policy=ONCE)
         async def job(context: Context, payload: Any) -> None:
-            ran.append(payload)
+            payloads.append(payload)
 
         first = app.enqueue("job", {"n": 1}, key="k")
         drain(app)
@@ -60,12 +60,12 @@ def test_an_identity_outlives_its_delivery_and_keeps_later_duplicates_out(tmp_pa
             for table in ("attempt", "delivery_state", "delivery"):
                 assert conn.execute(f"DELETE FROM {table}").rowcount == 1
             conn.commit()
-        again = app.enqueue("job", {"n": 1}, key="k")
-        assert (again.delivery_id, again.created) == (first.delivery_id, False)
+        duplicate = app.enqueue("job", {"n": 1}, key="k")
+        assert (duplicate.delivery_id, duplicate.created) == (first.delivery_id, False)
         with pytest.raises(Conflict):
             app.enqueue("job", {"n": 2}, key="k")
         drain(app)
-        assert ran == [{"n": 1}]
+        assert payloads == [{"n": 1}]
         assert query(app, "SELECT count(*) FROM delivery") == [(0,)]
 
 
@@ -73,20 +73,20 @@ def test_an_identity_outlives_its_delivery_and_keeps_later_duplicates_out(tmp_pa
 
 
 @pytest.mark.promise("attempt-written-ahead")
-def test_when_a_request_arrives_its_attempt_is_committed(tmp_path: Path) -> None:
-    stood: list[Any] = []
+def test_attempt_is_committed_before_the_request_is_sent(tmp_path: Path) -> None:
+    observed_states: list[Any] = []
 
-    def answer(got: Got, number: int) -> Reply:
+    def respond(request: ReceivedRequest, number: int) -> Reply:
         with contextlib.closing(sqlite3.connect(tmp_path / "ledger.db")) as conn:
             text = "SELECT disposition, attempt, fence, leased_by IS NOT NULL FROM delivery_state"
-            stood.append((got.headers["redrive-attempt"], *conn.execute(text).fetchone()))
+            observed_states.append((request.headers["redrive-attempt"], *conn.execute(text).fetchone()))
         return 503 if number < 3 else 200
 
-    with rig(tmp_path, answer) as (app, receiver):
+    with rig(tmp_path, respond) as (app, receiver):
         app.destinations.add("a", settings(receiver.url("/a"), secrets=()))
         app.publish("order.paid", 1, event_id=1)
         drain(app)
-    assert stood == [(f"0.{n}", 1, n, n, 1) for n in (1, 2, 3)]
+    assert observed_states == [(f"0.{n}", 1, n, n, 1) for n in (1, 2, 3)]
 
 
 @pytest.mark.promise("attempt-not-written-not-sent", "ledger-read-only", "ledger-full")
@@ -95,21 +95,24 @@ def test_when_a_request_arrives_its_attempt_is_committed(tmp_path: Path) -> None
 def test_nothing_is_sent_while_the_attempt_cannot_be_written(tmp_path: Path, error: Exception) -> None:
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", settings(receiver.url("/a"), secrets=()))
-        ledger = faulty(app)
+        ledger = inject_faulty_ledger(app)
         ledger.refuse["claim"] = error
-        one = app.publish("order.paid", 1, event_id=1).deliveries[0]
+        delivery_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
 
         async def main() -> None:
-            async with working(app):
+            async with running_worker(app):
                 await until(lambda: ledger.refused.get("claim", 0) >= 3)
                 assert receiver.connections == 0
-                assert (seen(app, one).disposition, seen(app, one).attempt) == ("waiting", 0)
+                assert (show_delivery(app, delivery_id).disposition, show_delivery(app, delivery_id).attempt) == (
+                    "waiting",
+                    0,
+                )
                 del ledger.refuse["claim"]
-                await until(lambda: seen(app, one).disposition == "delivered")
+                await until(lambda: show_delivery(app, delivery_id).disposition == "delivered")
 
         asyncio.run(main())
         assert len(receiver.got) == 1
-        assert tries(app, one) == [("delivered", "ok")]
+        assert attempt_outcomes(app, delivery_id) == [("delivered", "ok")]
         assert_verified(app)
 
 
@@ -117,47 +120,49 @@ def test_nothing_is_sent_while_the_attempt_cannot_be_written(tmp_path: Path, err
 
 
 @pytest.mark.promise("budget-survives-restart")
-def test_workers_that_come_and_go_share_one_budget(tmp_path: Path) -> None:
+def test_retry_budget_is_shared_across_worker_restarts(tmp_path: Path) -> None:
     """Each deploy executes once and is replaced, by an application that knows nothing but the ledger."""
-    ran: list[int] = []
+    attempt_numbers: list[int] = []
 
     def job(context: Context, payload: Any) -> None:
-        ran.append(context.attempt)
+        attempt_numbers.append(context.attempt)
         raise Retry
 
     def deploy(app: Redrive) -> None:
         async def main() -> None:
-            before = len(ran)
-            async with working(app):
-                await until(lambda: len(ran) > before or dead(app))
+            before = len(attempt_numbers)
+            async with running_worker(app):
+                await until(lambda: len(attempt_numbers) > before or dead_letters(app))
 
         app.handler("job", policy=FAST)(job)
         asyncio.run(main())
 
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
         app.handler("job", policy=FAST)(job)
-        one = app.enqueue("job", key=1).delivery_id
+        delivery_id = app.enqueue("job", key=1).delivery_id
     for _ in range(FAST.max_attempts + 2):
         # One slot: what is in flight when the deploy ends is all that it ever charged.
-        with make(tmp_path, init=False, worker=WorkerSettings(slots=1, threads=1, reap_s=0.05, poll_s=60)) as app:
+        with make_app(tmp_path, init=False, worker=WorkerSettings(slots=1, threads=1, reap_s=0.05, poll_s=60)) as app:
             deploy(app)
-    assert ran == [1, 2, 3]
-    with make(tmp_path, init=False) as app:
-        assert (seen(app, one).disposition, seen(app, one).attempt) == ("dead", 3)
-        assert [(letter.cause, letter.attempts) for letter in dead(app)] == [("attempts_exhausted", 3)]
+    assert attempt_numbers == [1, 2, 3]
+    with make_app(tmp_path, init=False) as app:
+        assert (show_delivery(app, delivery_id).disposition, show_delivery(app, delivery_id).attempt) == ("dead", 3)
+        assert [(dead_letter.cause, dead_letter.attempts) for dead_letter in dead_letters(app)] == [
+            ("attempts_exhausted", 3)
+        ]
         assert_verified(app)
 
 
 # --- deferred and interrupted are the engine's alone (contract 2.9) --------------------------------------------
 
-ENGINES = [Outcome(OutcomeKind.DEFERRED, Category.OWN_FAULT), INTERRUPTED]
+ENGINE_ONLY_OUTCOMES = [Outcome(OutcomeKind.DEFERRED, Category.OWN_FAULT), INTERRUPTED]
 
 
 @pytest.mark.promise("deferred-engine-only")
-@pytest.mark.parametrize("outcome", ENGINES, ids=lambda outcome: outcome.kind.value)
+@pytest.mark.parametrize("outcome", ENGINE_ONLY_OUTCOMES, ids=lambda outcome: outcome.kind.value)
 @pytest.mark.parametrize("kind", ["async", "sync"])
 @pytest.mark.full_except("async-deferred")
-def test_no_handler_can_return_or_raise_what_is_the_engines(tmp_path: Path, kind: str, outcome: Outcome) -> None:
+def test_handlers_cannot_produce_engine_only_outcomes(tmp_path: Path, kind: str, outcome: Outcome) -> None:
     def sync(context: Context, payload: Any) -> Any:
         if payload == "raise":
             raise Withdrawn
@@ -166,13 +171,13 @@ def test_no_handler_can_return_or_raise_what_is_the_engines(tmp_path: Path, kind
     async def asynchronous(context: Context, payload: Any) -> Any:
         return sync(context, payload)
 
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
         app.handler("job", policy=FAST)(sync if kind == "sync" else asynchronous)
         returned = app.enqueue("job", "return", key=1).delivery_id
         raised = app.enqueue("job", "raise", key=2).delivery_id
         drain(app)
-        assert tries(app, returned) == [("delivered", "ok")]
-        assert tries(app, raised) == [("retryable", "handler_error")] * FAST.max_attempts
+        assert attempt_outcomes(app, returned) == [("delivered", "ok")]
+        assert attempt_outcomes(app, raised) == [("retryable", "handler_error")] * FAST.max_attempts
         assert query(app, "SELECT count(*) FROM transition") == [(0,)]
         assert_verified(app)
 
@@ -185,36 +190,41 @@ def test_each_attempt_is_signed_at_its_own_time_under_the_same_id(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HOOK_SECRET", SECRET)
-    with rig(tmp_path, lambda got, number: (503, {"Retry-After": "1"}, b"") if number == 1 else 200) as (app, receiver):
+    with rig(tmp_path, lambda request, number: (503, {"Retry-After": "1"}, b"") if number == 1 else 200) as (
+        app,
+        receiver,
+    ):
         app.destinations.add("a", settings(receiver.url("/a")))
         app.publish("order.paid", {"n": 1}, event_id=1)
         drain(app)
         first, second = receiver.got
     assert first.delivery == second.delivery
-    times = [int(got.headers["webhook-timestamp"]) for got in (first, second)]
+    times = [int(request.headers["webhook-timestamp"]) for request in (first, second)]
     assert times[1] > times[0]
     assert first.headers["webhook-signature"] != second.headers["webhook-signature"]
-    for got, at in zip((first, second), times, strict=True):
-        verify([SECRET], got.headers, got.body, now=at, tolerance_s=0)
+    for request, at in zip((first, second), times, strict=True):
+        verify([SECRET], request.headers, request.body, now=at, tolerance_s=0)
     assert abs(times[1] - time.time()) < 30
 
 
 @pytest.mark.promise("bodies-not-stored")
-def test_what_a_receiver_answers_is_in_no_file_and_no_log(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_response_bodies_and_headers_are_never_stored_or_logged(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     caplog.set_level(logging.DEBUG)
-    hidden = (b"BODY-4111-1111", b"COOKIE-e5d1", b"HEADER-77ab")
+    markers = (b"BODY-4111-1111", b"COOKIE-e5d1", b"HEADER-77ab")
 
-    def answer(got: Got, number: int) -> Reply:
-        headers = {"Set-Cookie": f"sid={hidden[1].decode()}", "X-Debug": hidden[2].decode()}
-        return {1: (503, headers, hidden[0]), 2: (502, headers, hidden[0])}.get(number, (400, headers, hidden[0]))
+    def respond(request: ReceivedRequest, number: int) -> Reply:
+        headers = {"Set-Cookie": f"sid={markers[1].decode()}", "X-Debug": markers[2].decode()}
+        return {1: (503, headers, markers[0]), 2: (502, headers, markers[0])}.get(number, (400, headers, markers[0]))
 
-    with rig(tmp_path, answer) as (app, receiver):
+    with rig(tmp_path, respond) as (app, receiver):
         app.destinations.add("a", settings(receiver.url("/a"), secrets=()))
-        one = app.publish("order.paid", 1, event_id=1).deliveries[0]
+        delivery_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
         drain(app)
-        assert [attempt.status for attempt in attempts(app, one)] == [503, 502, 400]
-        texts = [str(entry.as_dict()) for entry in app.operations.timeline(one)]
+        assert [attempt.status for attempt in attempts(app, delivery_id)] == [503, 502, 400]
+        texts = [str(entry.as_dict()) for entry in app.operations.timeline(delivery_id)]
         files = [path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()]
-    for text in hidden:
+    for text in markers:
         assert not any(text in data for data in files)
-        assert not any(text.decode() in shown for shown in [*texts, caplog.text])
+        assert not any(text.decode() in output for output in [*texts, caplog.text])

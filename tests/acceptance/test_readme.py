@@ -29,9 +29,9 @@ def blocks(section: str, language: str) -> list[str]:
     """The fenced blocks of a section, by the section's heading."""
     body = README[README.index(f"\n## {section}\n") :]
     body = re.split(r"\n## ", body[1:].removeprefix("## "))[0]
-    found = re.findall(rf"^```{language}\n(.*?)^```$", body, re.MULTILINE | re.DOTALL)
-    assert found, f"{section} has no {language}"
-    return found
+    code_blocks = re.findall(rf"^```{language}\n(.*?)^```$", body, re.MULTILINE | re.DOTALL)
+    assert code_blocks, f"{section} has no {language}"
+    return code_blocks
 
 
 @pytest.fixture
@@ -43,13 +43,13 @@ def environ(tmp_path: Path) -> dict[str, str]:
         script = path / name
         script.write_text(f'#!/bin/sh\nexec "{sys.executable}" {arguments} "$@"\n')
         script.chmod(script.stat().st_mode | stat.S_IXUSR)
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("REDRIVE_")}
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith("REDRIVE_")}
     source = str(ROOT / "src")
-    return kept | {"PATH": f"{path}:{kept['PATH']}", "PYTHONPATH": source, "COLUMNS": "200", "NO_COLOR": "1"}
+    return inherited | {"PATH": f"{path}:{inherited['PATH']}", "PYTHONPATH": source, "COLUMNS": "200", "NO_COLOR": "1"}
 
 
 def shell(script: str, folder: Path, environ: dict[str, str]) -> str:
-    done = subprocess.run(
+    process = subprocess.run(
         ["/bin/sh", "-e", "-c", script],
         cwd=folder,
         env=environ,
@@ -59,8 +59,8 @@ def shell(script: str, folder: Path, environ: dict[str, str]) -> str:
         timeout=60,
         check=False,
     )
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
+    assert process.returncode == 0, process.stdout + process.stderr
+    return process.stdout
 
 
 @contextmanager
@@ -79,7 +79,7 @@ def free_port() -> int:
 
 
 @pytest.mark.promise("readme-example")
-def test_the_ten_lines_do_what_they_say(tmp_path: Path, environ: dict[str, str]) -> None:
+def test_readme_job_example_runs(tmp_path: Path, environ: dict[str, str]) -> None:
     (code,) = blocks("Run a job", "python")
     assert len([line for line in code.splitlines() if line.strip()]) <= 12
     (tmp_path / "example.py").write_text(code)
@@ -87,7 +87,9 @@ def test_the_ten_lines_do_what_they_say(tmp_path: Path, environ: dict[str, str])
     assert re.fullmatch(r"mail to Ada on attempt 2 of dlv_[0-9a-z]{26}\n", printed), printed
 
 
-def test_the_move_to_a_server_is_another_url(tmp_path: Path, environ: dict[str, str], database: str) -> None:
+def test_readme_job_example_runs_on_postgres_with_only_the_url_changed(
+    tmp_path: Path, environ: dict[str, str], database: str
+) -> None:
     (code,) = blocks("Run a job", "python")
     moved, replaced = re.subn(r'Redrive\("sqlite:[^"]*"\)', f'Redrive("{database}")', code)
     assert replaced == 1
@@ -192,7 +194,7 @@ def post_unsigned(port: int) -> int:
 
 
 @pytest.mark.promise("readme-example")
-def test_the_two_commands_are_there() -> None:
+def test_readme_make_targets_exist() -> None:
     commands = re.findall(r"^make ([a-z-]+)", README, re.MULTILINE)
     assert commands == ["demo", "test"]
     makefile = (ROOT / "Makefile").read_text()
@@ -200,13 +202,13 @@ def test_the_two_commands_are_there() -> None:
         assert re.search(rf"^{command}:", makefile, re.MULTILINE)
 
 
-def test_links_lead_somewhere() -> None:
+def test_readme_links_resolve() -> None:
     links = [target for target in re.findall(r"\]\(([^)#]+)\)", README) if "://" not in target]
     assert len(links) >= 6
     assert [target for target in links if not (ROOT / target).is_file()] == []
 
 
 @pytest.mark.promise("never-exactly-once")
-def test_it_never_promises_exactly_once() -> None:
+def test_readme_never_promises_exactly_once() -> None:
     assert "at least once" in README.lower()
     assert "exactly" not in README[: README.index("## Limitations")].lower()

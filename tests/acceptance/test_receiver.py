@@ -51,7 +51,7 @@ def post(receiver: Receiver, path: str, delivery: str, *, signed: bytes | None =
         connection.close()
 
 
-def test_answers_follow_the_script_and_the_log_says_what_was_seen(tmp_path: Path) -> None:
+def test_responses_follow_the_script_and_requests_are_logged(tmp_path: Path) -> None:
     answers = [
         {"status": 503},
         {"status": 429, "headers": {"Retry-After": "1"}},
@@ -61,8 +61,8 @@ def test_answers_follow_the_script_and_the_log_says_what_was_seen(tmp_path: Path
         {"status": 201},
     ]
     with Receiver(tmp_path, script={"/flaky": {"answers": answers}}, secrets=[SECRET]) as receiver:
-        got = [post(receiver, "/flaky", "dlv_a") for _ in range(7)]
-        assert got == [
+        responses = [post(receiver, "/flaky", "dlv_a") for _ in range(7)]
+        assert responses == [
             (503, None),
             (429, "1"),
             "TimeoutError",
@@ -73,26 +73,26 @@ def test_answers_follow_the_script_and_the_log_says_what_was_seen(tmp_path: Path
         ]
         assert post(receiver, "/flaky", "dlv_b") == (503, None)
         assert post(receiver, "/other", "dlv_a") == (200, None)
-        seen = receiver.requests()
-    assert [request["answer"] for request in seen] == [503, 429, "hang", "rst", "close", 201, 201, 503, 200]
-    assert [request["effect"] for request in seen] == [False, False, True, False, False, True, True, False, True]
-    assert [request["n"] for request in seen] == [1, 2, 3, 4, 5, 6, 7, 1, 1]
-    first = seen[0]
+        requests = receiver.requests()
+    assert [request["answer"] for request in requests] == [503, 429, "hang", "rst", "close", 201, 201, 503, 200]
+    assert [request["effect"] for request in requests] == [False, False, True, False, False, True, True, False, True]
+    assert [request["n"] for request in requests] == [1, 2, 3, 4, 5, 6, 7, 1, 1]
+    first = requests[0]
     assert (first["delivery"], first["event"], first["event_type"]) == ("dlv_a", "evt_1", "order.paid")
     assert (first["attempt"], first["attempt_id"], first["bytes"]) == ("0.1", "att_1", len(BODY))
     assert first["body_sha256"] == hashlib.sha256(BODY).hexdigest()
     assert abs(first["at_us"] / 1e6 - time.time()) < 60
-    assert [request["at_us"] for request in seen] == sorted(request["at_us"] for request in seen)
+    assert [request["at_us"] for request in requests] == sorted(request["at_us"] for request in requests)
 
 
-def test_the_line_is_in_the_file_when_the_answer_arrives(tmp_path: Path) -> None:
+def test_request_is_logged_before_the_response(tmp_path: Path) -> None:
     with Receiver(tmp_path) as receiver:
         for n in range(1, 51):
             post(receiver, "/", "dlv_a")
             assert len(receiver.requests()) == n
 
 
-def test_what_the_kernel_was_told_comes_before_the_answer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_log_is_fsynced_before_the_response(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each fsync that covers a line returns before that line's request is answered."""
     calls = tmp_path / "calls"
     hook = tmp_path / "sitecustomize.py"
@@ -112,7 +112,7 @@ def test_what_the_kernel_was_told_comes_before_the_answer(tmp_path: Path, monkey
             assert synced == receiver.log.stat().st_size
 
 
-def test_signatures_are_judged(tmp_path: Path) -> None:
+def test_signatures_are_verified(tmp_path: Path) -> None:
     with Receiver(tmp_path / "a", secrets=[generate_secret(), SECRET]) as receiver:
         post(receiver, "/", "dlv_a")
         post(receiver, "/", "dlv_a", signed=BODY + b" ")
@@ -124,7 +124,7 @@ def test_signatures_are_judged(tmp_path: Path) -> None:
         assert [request["signature"] for request in receiver.requests()] == ["unchecked"]
 
 
-def test_shares_are_of_deliveries_and_stable() -> None:
+def test_scripted_shares_are_assigned_per_delivery_and_are_stable() -> None:
     script = {"/": {"share": {"0.3": [{"status": 500}, {"status": 200}], "0.2": [{"close": True}]}}}
     plan = ResponseScript(script)
     first = [json.dumps(plan.answer("/", f"dlv_{i}", 1)) for i in range(4000)]
@@ -132,8 +132,8 @@ def test_shares_are_of_deliveries_and_stable() -> None:
     assert abs(counts['{"status": 500}'] / 4000 - 0.3) < 0.03
     assert abs(counts['{"close": true}'] / 4000 - 0.2) < 0.03
     assert first == [json.dumps(ResponseScript(script).answer("/", f"dlv_{i}", 1)) for i in range(4000)]
-    chosen = f"dlv_{first.index(json.dumps({'status': 500}))}"
-    assert [plan.answer("/", chosen, n)["status"] for n in (1, 2, 3)] == [500, 200, 200]
+    failing_delivery = f"dlv_{first.index(json.dumps({'status': 500}))}"
+    assert [plan.answer("/", failing_delivery, n)["status"] for n in (1, 2, 3)] == [500, 200, 200]
 
 
 @pytest.mark.parametrize(
@@ -156,7 +156,7 @@ def test_a_script_that_cannot_work_is_refused(entry: dict[str, Any]) -> None:
         ResponseScript({"/hook": entry})
 
 
-def test_started_again_it_goes_on_counting_after_an_unfinished_line(tmp_path: Path) -> None:
+def test_restarted_receiver_resumes_counting_after_a_partial_log_line(tmp_path: Path) -> None:
     receiver = Receiver(tmp_path, script={"/": {"answers": [{"status": 500}, {"status": 200}]}})
     with receiver:
         assert post(receiver, "/", "dlv_a") == (500, None)
@@ -173,7 +173,7 @@ def test_started_again_it_goes_on_counting_after_an_unfinished_line(tmp_path: Pa
         assert [request["n"] for request in read_log(receiver.log)] == [1, 2]
 
 
-def test_it_stops_when_its_parent_is_killed(tmp_path: Path) -> None:
+def test_receiver_stops_when_its_parent_is_killed(tmp_path: Path) -> None:
     code = (
         "import sys, time\n"
         "from redrive.testing.receiver import Receiver\n"
@@ -200,7 +200,7 @@ def test_requests_that_could_be_read_in_two_ways_are_refused_and_not_recorded(tm
         b"nonsense\r\n\r\n": 400,
     }
 
-    async def ask(port: int, data: bytes) -> int:
+    async def send_raw(port: int, data: bytes) -> int:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         writer.write(data)
         line = await asyncio.wait_for(reader.readline(), 5)
@@ -208,12 +208,12 @@ def test_requests_that_could_be_read_in_two_ways_are_refused_and_not_recorded(tm
         return int(line.split()[1])
 
     with Receiver(tmp_path) as receiver:
-        assert [asyncio.run(ask(receiver.port, data)) for data in bad] == list(bad.values())
+        assert [asyncio.run(send_raw(receiver.port, data)) for data in bad] == list(bad.values())
         assert receiver.requests() == []
 
 
 @pytest.mark.full
-def test_it_answers_and_records_thousands_of_requests_from_many_connections(tmp_path: Path) -> None:
+def test_receiver_handles_thousands_of_requests_from_many_connections(tmp_path: Path) -> None:
     total, connections = 4000, 50
     now = int(time.time())
     signer = Signer([SECRET])
@@ -230,11 +230,11 @@ def test_it_answers_and_records_thousands_of_requests_from_many_connections(tmp_
             await reader.readuntil(b"\r\n\r\n")
         writer.close()
 
-    async def everything(port: int) -> None:
+    async def run_clients(port: int) -> None:
         await asyncio.gather(*(client(port, number) for number in range(connections)))
 
     with Receiver(tmp_path, secrets=[SECRET]) as receiver:
-        asyncio.run(everything(receiver.port))
-        seen = receiver.requests()
-    assert len(seen) == total
-    assert {request["signature"] for request in seen} == {"ok"}
+        asyncio.run(run_clients(receiver.port))
+        requests = receiver.requests()
+    assert len(requests) == total
+    assert {request["signature"] for request in requests} == {"ok"}

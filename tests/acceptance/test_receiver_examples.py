@@ -14,7 +14,16 @@ from pathlib import Path
 
 import pytest
 from tests.acceptance.cli_rig import environment
-from tests.acceptance.engine_support import SECRET, Got, Reply, assert_verified, drain, rig, settings, tries
+from tests.acceptance.engine_support import (
+    SECRET,
+    ReceivedRequest,
+    Reply,
+    assert_verified,
+    attempt_outcomes,
+    drain,
+    rig,
+    settings,
+)
 from tests.services.process import free_port
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples" / "receiver"
@@ -28,14 +37,18 @@ START_S = 30.0
 
 
 @contextmanager
-def running(name: str, folder: Path) -> Iterator[int]:
+def running_example(name: str, folder: Path) -> Iterator[int]:
     """The port of an example that listens."""
     port = free_port()
     command = [sys.executable, *COMMANDS[name], str(port)]
     log = folder / "log"
-    with log.open("wb") as out:
+    with log.open("wb") as log_file:
         process = subprocess.Popen(
-            command, cwd=folder, env=environment(WEBHOOK_SECRET=f"{SECRET}\n"), stdout=out, stderr=subprocess.STDOUT
+            command,
+            cwd=folder,
+            env=environment(WEBHOOK_SECRET=f"{SECRET}\n"),
+            stdout=log_file,
+            stderr=subprocess.STDOUT,
         )
     try:
         deadline = time.monotonic() + START_S
@@ -56,48 +69,51 @@ def post(port: int, headers: dict[str, str], body: bytes) -> tuple[int | None, d
             connection.request("POST", "/hooks", body, headers)
         except ConnectionRefusedError:
             return None, {}, b""
-        answer = connection.getresponse()
-        return answer.status, {name.lower(): value for name, value in answer.getheaders()}, answer.read()
+        response = connection.getresponse()
+        return response.status, {name.lower(): value for name, value in response.getheaders()}, response.read()
 
 
-def printed_trial() -> str:
+def documented_client_script() -> str:
     """What docs/receiver.md sends."""
     return re.findall(r"^```python\n(.*?)^```$", PAGE.read_text("utf-8"), re.MULTILINE | re.DOTALL)[1]
 
 
 @pytest.mark.promise("receiver-acts-once", "receiver-examples", "receiver-page")
 @pytest.mark.parametrize("name", sorted(COMMANDS))
-def test_a_payment_whose_answer_was_lost_is_booked_once(
+def test_payment_is_booked_once_when_the_response_is_lost(
     name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HOOK_SECRET", SECRET)
-    answers: list[int | None] = []
+    statuses: list[int | None] = []
 
-    with running(name, tmp_path) as port:
+    with running_example(name, tmp_path) as port:
 
-        def pass_on(got: Got, number: int) -> Reply:
-            status, headers, body = post(port, got.headers, got.body)
-            answers.append(status)
-            said = {name: value for name, value in headers.items() if name == "webhook-duplicate"}
-            return b"" if number == 1 else (status or 502, said, body)
+        def forward(request: ReceivedRequest, number: int) -> Reply:
+            status, headers, body = post(port, request.headers, request.body)
+            statuses.append(status)
+            duplicate_header = {name: value for name, value in headers.items() if name == "webhook-duplicate"}
+            return b"" if number == 1 else (status or 502, duplicate_header, body)
 
-        with rig(tmp_path, pass_on) as (app, line):
-            app.destinations.add("shop", settings(line.url("/hooks")))
+        with rig(tmp_path, forward) as (app, proxy):
+            app.destinations.add("shop", settings(proxy.url("/hooks")))
             (delivery,) = app.publish("order.paid", {"order": "A-1", "total_cents": 4200}, event_id=1).deliveries
             drain(app)
-            assert tries(app, delivery) == [("unknown", "connection_lost"), ("delivered", "receiver_duplicate")]
+            assert attempt_outcomes(app, delivery) == [
+                ("unknown", "connection_lost"),
+                ("delivered", "receiver_duplicate"),
+            ]
             assert_verified(app)
-        assert answers == [204, 204]
-        status, _, said = post(port, {}, b"{}")
-        assert (status, b"no webhook-id" in said) == (401, True)
-        tried = subprocess.run(
-            [sys.executable, "-c", printed_trial().replace("8000", str(port))],
+        assert statuses == [204, 204]
+        status, _, error_body = post(port, {}, b"{}")
+        assert (status, b"no webhook-id" in error_body) == (401, True)
+        client_run = subprocess.run(
+            [sys.executable, "-c", documented_client_script().replace("8000", str(port))],
             env=environment(WEBHOOK_SECRET=SECRET),
             capture_output=True,
             text=True,
             check=False,
         )
-        assert tried.stdout == "204 None\n204 true\n", tried.stderr
+        assert client_run.stdout == "204 None\n204 true\n", client_run.stderr
     with closing(sqlite3.connect(tmp_path / "payments.db")) as conn:
         assert conn.execute('SELECT "order", cents FROM payment').fetchall() == [("A-1", 4200), ("A-2", 4200)]
         assert (delivery,) in conn.execute("SELECT id FROM redrive_inbox").fetchall()

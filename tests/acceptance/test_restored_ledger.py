@@ -13,7 +13,7 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.acceptance.engine_support import Receiver, make, opened, settings, until, working
+from tests.acceptance.engine_support import Receiver, loopback_policy, make_app, running_worker, settings, until
 from tests.acceptance.failover_rig import Rewindable, rewindable
 from tests.contract.harness import DELIVERED, PERMANENT, RETRYABLE
 
@@ -154,8 +154,8 @@ def test_close_in_refuses_a_lost_lease(reissued: Reissued) -> None:
 @pytest.mark.promise("unknown-lease")
 def test_progress_of_a_lost_lease_is_not_stored(reissued: Reissued) -> None:
     control = LedgerJobControl(reissued.app, {})
-    for done, lease in enumerate([reissued.running, *reissued.stale]):
-        control.report_progress(lease, JobProgress(done, None, ""))
+    for completed, lease in enumerate([reissued.running, *reissued.stale]):
+        control.report_progress(lease, JobProgress(completed, None, ""))
     for lease in [reissued.running, *reissued.stale]:
         asyncio.run(control.flush_progress(lease))
     assert rows(reissued.app, "SELECT seq, done FROM @job_progress") == [(reissued.running.seq, 0)]
@@ -211,7 +211,7 @@ def test_busy_worker_registers_again_and_restores_its_limits(kind: str, request:
         async def main() -> None:
             database.mark()
             app.enqueue("job", key="lost")
-            async with working(app):
+            async with running_worker(app):
                 await started.wait()
                 ((name,),) = rows(app, "SELECT name FROM @worker")
                 await asyncio.to_thread(database.rewind)
@@ -254,7 +254,7 @@ def test_event_goes_to_the_destination_that_the_restored_ledger_has(kind: str, r
     with (
         Receiver() as receiver,
         rewindable(kind, request) as database,
-        Redrive(database.url, address_policy=opened(receiver.port)) as app,
+        Redrive(database.url, address_policy=loopback_policy(receiver.port)) as app,
     ):
         app.init()
 
@@ -265,7 +265,7 @@ def test_event_goes_to_the_destination_that_the_restored_ledger_has(kind: str, r
 
         async def main() -> None:
             database.mark()
-            async with working(app):
+            async with running_worker(app):
                 await deliver_to("/lost")
                 await asyncio.to_thread(database.rewind)
                 await deliver_to("/new")
@@ -276,8 +276,8 @@ def test_event_goes_to_the_destination_that_the_restored_ledger_has(kind: str, r
 
 @pytest.mark.promise("sqlite-file-replaced")
 def test_replacing_the_sqlite_file_stops_workers_and_producers(tmp_path: Path) -> None:
-    make(tmp_path, name="backup.db").close()
-    with make(tmp_path, worker=WorkerSettings(lease_s=0.3)) as app:
+    make_app(tmp_path, name="backup.db").close()
+    with make_app(tmp_path, worker=WorkerSettings(lease_s=0.3)) as app:
 
         async def main() -> None:
             work = asyncio.create_task(app.work())
@@ -303,11 +303,11 @@ def test_a_preview_from_before_a_restore_changes_no_other_dead_letter(ledger: Re
         ledger.mark()
         dead_letter("lost")
         selection = Selection(DeadLetterFilter(handler="job"))
-        survey, seen = app.plans.preview(selection), app.dead_letters.preview(selection)
+        survey, preview = app.plans.preview(selection), app.dead_letters.preview(selection)
         ledger.rewind()
         dead_letter("new")
-        assert app.dead_letters.preview(selection).numbers == seen.numbers
-        assert app.dead_letters.discard(selection, reason="test", seen=seen) == 0
+        assert app.dead_letters.preview(selection).numbers == preview.numbers
+        assert app.dead_letters.discard(selection, reason="test", seen=preview) == 0
         with pytest.raises(Conflict):
             app.plans.create(selection, reason="test", seen=survey, start=True)
         assert app.releases.list_running() == []

@@ -10,8 +10,8 @@ from pathlib import Path
 import httpx2
 import pytest
 from tests.acceptance import cli_rig
-from tests.acceptance.console_people import started
-from tests.acceptance.console_rig import INVALID, OWN, night
+from tests.acceptance.console_people import launch_browser
+from tests.acceptance.console_rig import INVALID, SAME_ORIGIN, console_rig
 from tests.services.needs import required
 from tests.services.nginx import EXAMPLES, Deployment, behind_nginx
 
@@ -54,7 +54,9 @@ def site(folder: Path, token: str) -> Iterator[Deployment]:
 
 @pytest.fixture
 def client(site: Deployment) -> Iterator[httpx2.Client]:
-    with httpx2.Client(base_url=site.url, verify=site.tls, headers=OWN, follow_redirects=True, timeout=60) as client:
+    with httpx2.Client(
+        base_url=site.url, verify=site.tls, headers=SAME_ORIGIN, follow_redirects=True, timeout=60
+    ) as client:
         yield client
 
 
@@ -102,7 +104,7 @@ def test_the_server_uses_the_rules_of_its_profile(client: httpx2.Client, token: 
 def test_only_a_trusted_proxy_can_name_the_client(site: Deployment, proxy: str, statuses: set[int]) -> None:
     required("127.0.0.2")
     transport = httpx2.HTTPTransport(local_address=proxy)
-    with httpx2.Client(base_url=site.upstream, transport=transport, headers=OWN, timeout=60) as client:
+    with httpx2.Client(base_url=site.upstream, transport=transport, headers=SAME_ORIGIN, timeout=60) as client:
         responses = [
             client.post("/sign-in", data={"token": "mistyped"}, headers={"x-forwarded-for": f"192.0.2.{user}"})
             for user in range(21)  # exceeds ten failures a minute even if a new minute starts
@@ -134,13 +136,13 @@ def test_remote_publish_is_limited_by_max_payload(
 
 
 def test_a_remote_correction_is_limited_by_max_payload(tmp_path: Path) -> None:
-    with night(tmp_path / "ledger.db") as here:
-        here.destination("crm")
-        (dead,) = here.publish()
-        here.work(INVALID)
-        server = AsgiServer(Api(here.app), "127.0.0.1", 0, only=True)
+    with console_rig(tmp_path / "ledger.db") as scenario:
+        scenario.destination("crm")
+        (dead,) = scenario.publish()
+        scenario.work(INVALID)
+        server = AsgiServer(Api(scenario.app), "127.0.0.1", 0, only=True)
         try:
-            with Client(server.address, here.token("ada")) as remote:
+            with Client(server.address, scenario.token("ada")) as remote:
                 with pytest.raises(PayloadTooLarge):
                     remote.dead_letters.correct(dead, json.dumps("x" * MIB).encode(), reason="too large")
                 payload = json.dumps("x" * 50_000).encode()
@@ -154,7 +156,7 @@ def test_a_remote_correction_is_limited_by_max_payload(tmp_path: Path) -> None:
 def test_a_link_from_another_site_opens_signed_in_but_its_form_is_rejected(site: Deployment, token: str) -> None:
     mail = f'<a href="{site.url}/redrives">Review</a><form method="post" action="{site.url}/sign-out"><button>Send'
     inbox = site.upstream.replace("127.0.0.1", "localhost") + "/inbox"
-    with started() as chromium:
+    with launch_browser() as chromium:
         page = chromium.new_context(ignore_https_errors=True).new_page()
         page.route(inbox, lambda route: route.fulfill(body=mail, content_type="text/html"))
         page.goto(site.url)

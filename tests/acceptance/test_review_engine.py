@@ -14,16 +14,16 @@ import pytest
 from tests.acceptance.engine_support import (
     FAST,
     assert_verified,
+    attempt_outcomes,
     drain,
-    faulty,
-    make,
+    inject_faulty_ledger,
+    make_app,
     query,
     rig,
-    seen,
+    running_worker,
     settings,
-    tries,
+    show_delivery,
     until,
-    working,
 )
 
 from redrive import Context, Permanent, Policy, Retry, Unknown
@@ -51,37 +51,37 @@ SHORT = WorkerSettings(slots=4, lease_s=0.4, reap_s=0.05, poll_s=0.05, drain_s=5
 
 def test_a_known_outcome_keeps_its_lease_until_it_is_durable(tmp_path: Path) -> None:
     """Another worker's reaper finds nothing to reap, though the outcome waits for four leases."""
-    with make(tmp_path, worker=SHORT) as app, make(tmp_path, init=False, worker=SHORT) as other:
-        ledger = faulty(app)
+    with make_app(tmp_path, worker=SHORT) as app, make_app(tmp_path, init=False, worker=SHORT) as other_app:
+        ledger = inject_faulty_ledger(app)
 
         @app.handler("job", policy=FAST)
         async def job(context: Context, payload: Any) -> None:
             raise Permanent("rejected")
 
-        @other.handler("elsewhere")
+        @other_app.handler("elsewhere")
         async def elsewhere(context: Context, payload: Any) -> None:
             pass
 
         ledger.refuse["close_attempts"] = LedgerBusy("busy")
-        it = app.enqueue("job", key=1).delivery_id
+        delivery_id = app.enqueue("job", key=1).delivery_id
 
         async def main() -> None:
-            async with working(app), working(other):
+            async with running_worker(app), running_worker(other_app):
                 await until(lambda: ledger.refused.get("close_attempts"))
-                began = lease_clock()
-                await until(lambda: lease_clock() - began > 4 * SHORT.lease_s)
-                assert seen(app, it).disposition == "leased"
+                started_at = lease_clock()
+                await until(lambda: lease_clock() - started_at > 4 * SHORT.lease_s)
+                assert show_delivery(app, delivery_id).disposition == "leased"
                 del ledger.refuse["close_attempts"]
-                await until(lambda: seen(app, it).disposition == "dead")
+                await until(lambda: show_delivery(app, delivery_id).disposition == "dead")
 
         asyncio.run(main())
-        assert tries(app, it) == [("permanent", "rejected")]
+        assert attempt_outcomes(app, delivery_id) == [("permanent", "rejected")]
         assert_verified(app)
 
 
 def test_a_worker_that_cannot_store_outcomes_reaps_nothing(tmp_path: Path) -> None:
-    with make(tmp_path, worker=SHORT) as app:
-        ledger = faulty(app)
+    with make_app(tmp_path, worker=SHORT) as app:
+        ledger = inject_faulty_ledger(app)
 
         @app.handler("job", policy=FAST)
         async def job(context: Context, payload: Any) -> None:
@@ -89,22 +89,22 @@ def test_a_worker_that_cannot_store_outcomes_reaps_nothing(tmp_path: Path) -> No
 
         ledger.refuse["close_attempts"] = LedgerBusy("busy")
         ledger.refuse["extend_sync"] = LedgerBusy("busy")
-        it = app.enqueue("job", key=1).delivery_id
+        delivery_id = app.enqueue("job", key=1).delivery_id
 
         async def main() -> None:
-            async with working(app):
+            async with running_worker(app):
                 await until(lambda: ledger.refused.get("close_attempts"))
-                began = lease_clock()
-                await until(lambda: lease_clock() - began > 3 * SHORT.lease_s)
-                assert seen(app, it).disposition == "leased"
+                started_at = lease_clock()
+                await until(lambda: lease_clock() - started_at > 3 * SHORT.lease_s)
+                assert show_delivery(app, delivery_id).disposition == "leased"
                 ledger.refuse.clear()
-                await until(lambda: seen(app, it).disposition == "dead")
+                await until(lambda: show_delivery(app, delivery_id).disposition == "dead")
 
         asyncio.run(main())
-        assert tries(app, it) == [("permanent", "rejected")]
+        assert attempt_outcomes(app, delivery_id) == [("permanent", "rejected")]
 
 
-def test_the_closer_says_what_it_keeps_and_when_it_has_caught_up() -> None:
+def test_closer_reports_unstored_outcomes_until_they_commit() -> None:
     class Ledger:
         def __init__(self) -> None:
             self.commit = asyncio.Event()
@@ -121,7 +121,7 @@ def test_the_closer_says_what_it_keeps_and_when_it_has_caught_up() -> None:
         caught_up = asyncio.create_task(closer.caught_up())
         for _ in range(5):
             await asyncio.sleep(0)
-        assert [kept.key for kept in closer.kept()] == [(7, 3, 0)]
+        assert [pending.key for pending in closer.kept()] == [(7, 3, 0)]
         assert not caught_up.done()
         ledger.commit.set()
         async with asyncio.timeout(10):
@@ -138,7 +138,7 @@ def test_a_closer_that_dies_stops_the_worker_with_its_error(tmp_path: Path, monk
         raise ZeroDivisionError
 
     monkeypatch.setattr(OutcomeWriter, "_close", broken)
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
 
         @app.handler("job")
         async def job(context: Context, payload: Any) -> None:
@@ -157,23 +157,21 @@ def test_a_closer_that_dies_stops_the_worker_with_its_error(tmp_path: Path, monk
 # --- cancelled --------------------------------------------------------------------------------------------
 
 
-def test_a_cancelled_worker_gives_back_what_it_was_just_granted(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    ran: list[int] = []
-    with make(tmp_path) as app:
+def test_cancelled_worker_releases_leases_it_just_claimed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    payloads: list[int] = []
+    with make_app(tmp_path) as app:
 
         @app.handler("job")
         async def job(context: Context, payload: Any) -> None:
-            ran.append(payload)
+            payloads.append(payload)
 
         for n in range(3):
             app.enqueue("job", n, key=n)
         granted = asyncio.Event()
         receive = Worker._receive
 
-        async def slow(self: Worker, *asked: Any) -> list[Lease]:
-            leases = await receive(self, *asked)
+        async def slow(self: Worker, *args: Any) -> list[Lease]:
+            leases = await receive(self, *args)
             granted.set()
             await asyncio.sleep(0.05)
             return leases
@@ -189,36 +187,36 @@ def test_a_cancelled_worker_gives_back_what_it_was_just_granted(
                     await task
 
         asyncio.run(main())
-        assert ran == []
+        assert payloads == []
         assert query(app, "SELECT disposition, attempt, fence FROM delivery_state") == [(0, 0, 1)] * 3
         assert query(app, "SELECT count(*) FROM worker WHERE stopped_at IS NULL") == [(0,)]
         assert_verified(app)
 
 
-def test_a_cancelled_worker_lets_what_runs_finish_and_records_it(tmp_path: Path) -> None:
-    with make(tmp_path) as app:
-        begun, release = asyncio.Event(), asyncio.Event()
+def test_cancelled_worker_finishes_and_records_running_attempts(tmp_path: Path) -> None:
+    with make_app(tmp_path) as app:
+        started, release = asyncio.Event(), asyncio.Event()
 
         @app.handler("job")
         async def job(context: Context, payload: Any) -> None:
-            begun.set()
+            started.set()
             await release.wait()
 
-        it = app.enqueue("job", key=1).delivery_id
+        delivery_id = app.enqueue("job", key=1).delivery_id
 
         async def main() -> None:
             task = asyncio.create_task(app.work())
             async with asyncio.timeout(10):
-                await begun.wait()
+                await started.wait()
                 later = app.enqueue("job", key=2).delivery_id
                 task.cancel()
                 asyncio.get_running_loop().call_later(0.05, release.set)
                 with pytest.raises(asyncio.CancelledError):
                     await task
-            assert seen(app, later).fence in (0, 1)
+            assert show_delivery(app, later).fence in (0, 1)
 
         asyncio.run(main())
-        assert tries(app, it) == [("delivered", "ok")]
+        assert attempt_outcomes(app, delivery_id) == [("delivered", "ok")]
         assert query(app, "SELECT count(*) FROM delivery_state WHERE disposition = 1") == [(0,)]
         assert_verified(app)
 
@@ -229,7 +227,7 @@ def test_a_cancelled_worker_lets_what_runs_finish_and_records_it(tmp_path: Path)
 @pytest.mark.parametrize("outcome", [OWN_FAULT, INTERRUPTED], ids=lambda outcome: str(outcome.kind))
 @pytest.mark.parametrize("starts", [True, False])
 @pytest.mark.full_except("True-deferred")
-def test_an_uncharged_outcome_of_what_has_started_is_charged(
+def test_deferral_or_interruption_counts_as_an_attempt_once_started(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, outcome: Outcome, starts: bool
 ) -> None:
     async def execute(self: JobHandler, lease: Lease, guard: LeaseGuard) -> Outcome | None:
@@ -240,103 +238,99 @@ def test_an_uncharged_outcome_of_what_has_started_is_charged(
         return outcome
 
     monkeypatch.setattr(JobHandler, "execute", execute)
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
 
         @app.handler("job", policy=FAST)
         async def job(context: Context, payload: Any) -> None:
             pass
 
-        it = app.enqueue("job", key=1).delivery_id
+        delivery_id = app.enqueue("job", key=1).delivery_id
         drain(app)
         charged = [("retryable", "handler_error")] if starts else []
-        assert tries(app, it) == [*charged, ("delivered", "ok")]
+        assert attempt_outcomes(app, delivery_id) == [*charged, ("delivered", "ok")]
 
 
 CONFIRM = Policy(max_attempts=3, base="1ms", cap="5ms", on_unknown=OnUnknown.CONFIRM)
 
 
-def test_a_secret_that_is_missing_is_found_before_anybody_is_asked(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    asked: list[int] = []
+def test_missing_secret_is_detected_before_confirm_is_called(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    confirm_calls: list[int] = []
     ready = CompiledDestination.ready
 
-    def gone(self: CompiledDestination, now_us: int) -> Any:
+    def failing_ready(self: CompiledDestination, now_us: int) -> Any:
         if receiver.got:
             raise SecretUnavailable("gone")
         return ready(self, now_us)
 
-    monkeypatch.setattr(CompiledDestination, "ready", gone)
-    with rig(tmp_path, lambda got, number: 502) as (app, receiver):
+    monkeypatch.setattr(CompiledDestination, "ready", failing_ready)
+    with rig(tmp_path, lambda request, number: 502) as (app, receiver):
 
         @app.confirm("ask")
         async def ask(sent: UnconfirmedDelivery) -> bool | None:
-            asked.append(sent.attempt)
+            confirm_calls.append(sent.attempt)
             return False
 
         app.destinations.add("a", settings(receiver.url("/a"), policy=CONFIRM, confirm="ask", secrets=()))
-        it = app.publish("order.paid", {}, event_id=1).deliveries[0]
+        delivery_id = app.publish("order.paid", {}, event_id=1).deliveries[0]
 
         async def main() -> None:
-            async with working(app):
-                await until(lambda: seen(app, it).deferrals)
+            async with running_worker(app):
+                await until(lambda: show_delivery(app, delivery_id).deferrals)
 
         asyncio.run(main())
-        assert asked == []
-        assert tries(app, it) == [("unknown", "http_gateway")]
+        assert confirm_calls == []
+        assert attempt_outcomes(app, delivery_id) == [("unknown", "http_gateway")]
 
 
-def test_a_secret_that_goes_missing_after_somebody_was_asked_is_charged(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    asked: list[int] = []
+def test_secret_missing_after_confirm_counts_as_an_attempt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    confirm_calls: list[int] = []
     ready = CompiledDestination.ready
 
-    def gone(self: CompiledDestination, now_us: int) -> Any:
-        if asked:
+    def failing_ready(self: CompiledDestination, now_us: int) -> Any:
+        if confirm_calls:
             raise SecretUnavailable("gone")
         return ready(self, now_us)
 
-    monkeypatch.setattr(CompiledDestination, "ready", gone)
-    with rig(tmp_path, lambda got, number: 502) as (app, receiver):
+    monkeypatch.setattr(CompiledDestination, "ready", failing_ready)
+    with rig(tmp_path, lambda request, number: 502) as (app, receiver):
 
         @app.confirm("ask")
         async def ask(sent: UnconfirmedDelivery) -> bool | None:
-            asked.append(sent.attempt)
+            confirm_calls.append(sent.attempt)
             return False
 
         app.destinations.add("a", settings(receiver.url("/a"), policy=CONFIRM, confirm="ask", secrets=()))
-        it = app.publish("order.paid", {}, event_id=1).deliveries[0]
+        delivery_id = app.publish("order.paid", {}, event_id=1).deliveries[0]
 
         async def main() -> None:
-            async with working(app):
-                await until(lambda: len(tries(app, it)) == 2)
+            async with running_worker(app):
+                await until(lambda: len(attempt_outcomes(app, delivery_id)) == 2)
 
         asyncio.run(main())
-        assert asked == [2]
-        assert tries(app, it) == [("unknown", "http_gateway"), ("retryable", "own_fault")]
+        assert confirm_calls == [2]
+        assert attempt_outcomes(app, delivery_id) == [("unknown", "http_gateway"), ("retryable", "own_fault")]
         assert_verified(app)
 
 
 def test_a_webhook_that_is_still_connecting_has_not_started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     connecting = asyncio.Event()
 
-    async def never(self: Any, request: Any) -> Any:
+    async def hanging_send(self: Any, request: Any) -> Any:
         connecting.set()
         await asyncio.sleep(60)
 
-    monkeypatch.setattr("redrive.webhooks.sender.Sender.send", never)
+    monkeypatch.setattr("redrive.webhooks.sender.Sender.send", hanging_send)
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", settings(receiver.url("/a"), secrets=()))
-        it = app.publish("order.paid", {}, event_id=1).deliveries[0]
+        delivery_id = app.publish("order.paid", {}, event_id=1).deliveries[0]
 
         async def main() -> None:
-            async with working(app):
+            async with running_worker(app):
                 await connecting.wait()
 
         asyncio.run(main())
-        assert (seen(app, it).disposition, seen(app, it).attempt) == ("waiting", 0)
-        assert tries(app, it) == []
+        assert (show_delivery(app, delivery_id).disposition, show_delivery(app, delivery_id).attempt) == ("waiting", 0)
+        assert attempt_outcomes(app, delivery_id) == []
         assert_verified(app)
 
 
@@ -344,7 +338,7 @@ def test_a_webhook_that_is_still_connecting_has_not_started(tmp_path: Path, monk
 
 
 @pytest.mark.parametrize("kind", ["async", "sync"])
-def test_a_confirm_function_is_bounded_by_the_handlers_time(tmp_path: Path, kind: str) -> None:
+def test_confirm_function_is_subject_to_the_handler_timeout(tmp_path: Path, kind: str) -> None:
     def sync(context: Context, payload: Any) -> bool:
         while context.holds_lease():  # until the timeout
             time.sleep(0.01)
@@ -354,7 +348,7 @@ def test_a_confirm_function_is_bounded_by_the_handlers_time(tmp_path: Path, kind
         await asyncio.sleep(60)
         return True
 
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
 
         @app.handler(
             "job",
@@ -366,18 +360,18 @@ def test_a_confirm_function_is_bounded_by_the_handlers_time(tmp_path: Path, kind
         async def job(context: Context, payload: Any) -> None:
             raise Unknown
 
-        it = app.enqueue("job", key=1).delivery_id
+        delivery_id = app.enqueue("job", key=1).delivery_id
 
         async def main() -> None:
-            async with working(app):
-                await until(lambda: seen(app, it).disposition == "dead")
+            async with running_worker(app):
+                await until(lambda: show_delivery(app, delivery_id).disposition == "dead")
 
         asyncio.run(main())
-        assert tries(app, it) == [("unknown", "handler_error"), ("retryable", "confirm_failed")]
+        assert attempt_outcomes(app, delivery_id) == [("unknown", "handler_error"), ("retryable", "confirm_failed")]
 
 
-def test_a_webhooks_confirm_function_is_bounded_by_the_total_time(tmp_path: Path) -> None:
-    with rig(tmp_path, lambda got, number: 502) as (app, receiver):
+def test_webhook_confirm_function_is_subject_to_the_total_timeout(tmp_path: Path) -> None:
+    with rig(tmp_path, lambda request, number: 502) as (app, receiver):
 
         @app.confirm("ask")
         async def ask(sent: UnconfirmedDelivery) -> bool | None:
@@ -388,53 +382,61 @@ def test_a_webhooks_confirm_function_is_bounded_by_the_total_time(tmp_path: Path
             "a",
             settings(receiver.url("/a"), policy=CONFIRM, confirm="ask", secrets=(), timeouts=Timeouts(total=0.5)),
         )
-        it = app.publish("order.paid", {}, event_id=1).deliveries[0]
+        delivery_id = app.publish("order.paid", {}, event_id=1).deliveries[0]
         drain(app)
-        assert tries(app, it) == [("unknown", "http_gateway"), *[("retryable", "confirm_failed")] * 2]
+        assert attempt_outcomes(app, delivery_id) == [
+            ("unknown", "http_gateway"),
+            *[("retryable", "confirm_failed")] * 2,
+        ]
 
 
-def test_the_confirm_rule_is_the_one_that_the_work_was_granted(tmp_path: Path) -> None:
+def test_confirm_policy_from_enqueue_time_survives_handler_changes(tmp_path: Path) -> None:
     """A release that dropped ``unknown="confirm"`` does not run again what was promised to be asked about."""
-    granted = Policy(max_attempts=3, base="1ms", cap="1ms")
-    ran: list[str] = []
-    with make(tmp_path) as old, make(tmp_path, init=False) as new, make(tmp_path, init=False) as last:
+    policy = Policy(max_attempts=3, base="1ms", cap="1ms")
+    calls: list[str] = []
+    with make_app(tmp_path) as old, make_app(tmp_path, init=False) as new, make_app(tmp_path, init=False) as last:
 
-        @old.handler("job", policy=granted, unknown="confirm", confirm=lambda context, payload: True)
+        @old.handler("job", policy=policy, unknown="confirm", confirm=lambda context, payload: True)
         async def first(context: Context, payload: Any) -> None:
             stop.set()
             raise Unknown
 
-        @new.handler("job", policy=granted)
+        @new.handler("job", policy=policy)
         async def second(context: Context, payload: Any) -> None:
-            ran.append("new")
+            calls.append("new")
 
-        @last.handler("job", policy=granted, confirm=lambda context, payload: True)
+        @last.handler("job", policy=policy, confirm=lambda context, payload: True)
         async def third(context: Context, payload: Any) -> None:
-            ran.append("last")
+            calls.append("last")
 
         stop = asyncio.Event()
-        it = old.enqueue("job", key=1, delay=0).delivery_id
+        delivery_id = old.enqueue("job", key=1, delay=0).delivery_id
 
         async def once() -> None:
-            async with working(old) as over:
+            async with running_worker(old) as stop_worker:
                 await stop.wait()
-                over.set()
+                stop_worker.set()
 
         asyncio.run(once())
 
         async def deferred() -> None:
-            async with working(new):
-                await until(lambda: seen(new, it).deferrals or seen(new, it).disposition == "delivered")
+            async with running_worker(new):
+                await until(
+                    lambda: (
+                        show_delivery(new, delivery_id).deferrals
+                        or show_delivery(new, delivery_id).disposition == "delivered"
+                    )
+                )
 
         asyncio.run(deferred())
         drain(last)
-        assert ran == []
-        assert tries(last, it)[-1] == ("delivered", "confirmed")
+        assert calls == []
+        assert attempt_outcomes(last, delivery_id)[-1] == ("delivered", "confirmed")
         assert_verified(last)
 
 
-def test_a_confirm_that_rules_the_effect_out_leaves_nothing_ambiguous(tmp_path: Path) -> None:
-    with make(tmp_path) as app:
+def test_negative_confirm_clears_the_ambiguous_flag(tmp_path: Path) -> None:
+    with make_app(tmp_path) as app:
 
         @app.handler(
             "job",
@@ -447,17 +449,17 @@ def test_a_confirm_that_rules_the_effect_out_leaves_nothing_ambiguous(tmp_path: 
 
         app.enqueue("job", key=1)
         drain(app)
-        (letter,) = app.operations.dead_letters().items
-        assert (letter.cause, letter.ambiguous) == ("attempts_exhausted", False)
+        (dead_letter,) = app.operations.dead_letters().items
+        assert (dead_letter.cause, dead_letter.ambiguous) == ("attempts_exhausted", False)
         assert_verified(app)
 
 
 # --- waiting, threads, clocks ---------------------------------------------------------------------------------
 
 
-def test_work_past_its_age_and_not_yet_reaped_costs_no_spin(tmp_path: Path) -> None:
+def test_expired_unreaped_delivery_does_not_cause_a_busy_loop(tmp_path: Path) -> None:
     reserves: list[str] = []
-    with make(tmp_path, worker=WorkerSettings(reap_s=60)) as app:
+    with make_app(tmp_path, worker=WorkerSettings(reap_s=60)) as app:
 
         @app.handler("job", policy=Policy(max_age="1ms"))
         async def job(context: Context, payload: Any) -> None:
@@ -468,7 +470,7 @@ def test_work_past_its_age_and_not_yet_reaped_costs_no_spin(tmp_path: Path) -> N
         app.ledger.writer.on_commit.append(lambda point: reserves.append(point) if point == "reserve" else None)
 
         async def main() -> None:
-            async with working(app):
+            async with running_worker(app):
                 await asyncio.sleep(0.5)
 
         asyncio.run(main())
@@ -485,20 +487,20 @@ def test_closing_threads_does_not_wait_for_an_item_that_a_thread_took(monkeypatc
             return False
 
     threads._queue = Emptied()
-    over = threading.Thread(target=threads.close, daemon=True)
-    over.start()
-    over.join(5)
-    assert not over.is_alive()
+    closing_thread = threading.Thread(target=threads.close, daemon=True)
+    closing_thread.start()
+    closing_thread.join(5)
+    assert not closing_thread.is_alive()
 
 
-def test_a_lease_ends_while_the_host_sleeps() -> None:
+def test_lease_clock_advances_while_the_host_is_suspended() -> None:
     clock = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)  # where there is no such clock, it cannot be told
     before = time.clock_gettime(clock)
     assert before <= lease_clock() <= time.clock_gettime(clock)
 
 
-def test_a_ledger_locked_for_long_by_another_does_not_cost_a_known_outcome(tmp_path: Path) -> None:
-    with make(tmp_path, worker=SHORT) as app:
+def test_outcome_survives_a_ledger_lock_longer_than_the_lease(tmp_path: Path) -> None:
+    with make_app(tmp_path, worker=SHORT) as app:
         running = threading.Event()
 
         @app.handler("job", policy=FAST)
@@ -507,17 +509,17 @@ def test_a_ledger_locked_for_long_by_another_does_not_cost_a_known_outcome(tmp_p
             await asyncio.sleep(0.2)
             raise Permanent("rejected")
 
-        it = app.enqueue("job", key=1).delivery_id
+        delivery_id = app.enqueue("job", key=1).delivery_id
 
         async def main() -> None:
-            async with working(app):
+            async with running_worker(app):
                 await until(running.is_set)
-                other = sqlite3.connect(app.ledger.path, isolation_level=None)
-                other.execute("BEGIN IMMEDIATE")
+                lock_holder = sqlite3.connect(app.ledger.path, isolation_level=None)
+                lock_holder.execute("BEGIN IMMEDIATE")
                 await asyncio.sleep(1.2)  # three leases
-                other.execute("COMMIT")
-                other.close()
-                await until(lambda: seen(app, it).disposition == "dead")
+                lock_holder.execute("COMMIT")
+                lock_holder.close()
+                await until(lambda: show_delivery(app, delivery_id).disposition == "dead")
 
         asyncio.run(main())
-        assert tries(app, it) == [("permanent", "rejected")]
+        assert attempt_outcomes(app, delivery_id) == [("permanent", "rejected")]

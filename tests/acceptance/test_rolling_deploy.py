@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 from packaging.version import Version
-from tests.acceptance.cli_rig import Ran, finished, until
+from tests.acceptance.cli_rig import CliResult, until, wait_for_exit
 from tests.compatibility.record import commits, extract
 from tests.wording import mentions
 
@@ -76,12 +76,12 @@ def enqueue(app: Redrive, handler: str, payload: object) -> tuple[str, bool]:
 class Release:
     """A release of redrive as one host has it."""
 
-    def __init__(self, who: str, python: Path, folder: Path, path: str | None = None) -> None:
-        self.who = who
+    def __init__(self, label: str, python: Path, folder: Path, path: str | None = None) -> None:
+        self.who = label
         self._python = python
         self._folder = folder
         clean = {n: v for n, v in os.environ.items() if not n.startswith(("REDRIVE_", "PYTHON"))}
-        self._env = {**clean, "WHO": who} | ({} if path is None else {"PYTHONPATH": path})
+        self._env = {**clean, "WHO": label} | ({} if path is None else {"PYTHONPATH": path})
         self._running: list[subprocess.Popen[str]] = []
 
     def start(self, *arguments: str) -> subprocess.Popen[str]:
@@ -97,25 +97,25 @@ class Release:
         self._running.append(process)
         return process
 
-    def run(self, *arguments: str) -> Ran:
-        return finished(self.start(*arguments), 40)
+    def run(self, *arguments: str) -> CliResult:
+        return wait_for_exit(self.start(*arguments), 40)
 
-    def ok(self, *arguments: str) -> Ran:
-        ran = self.run(*arguments)
-        assert ran.code == 0, (self.who, arguments, ran)
-        return ran
+    def ok(self, *arguments: str) -> CliResult:
+        result = self.run(*arguments)
+        assert result.code == 0, (self.who, arguments, result)
+        return result
 
     def enqueue(self, handler: str, payload: str) -> tuple[str, bool]:
         """(delivery ID, whether it was new); the payload is the key, too."""
-        shown = self.ok("enqueue", handler, payload, "--key", payload, "-o", "json").json
-        return shown["delivery"], shown["created"]
+        output = self.ok("enqueue", handler, payload, "--key", payload, "-o", "json").json
+        return output["delivery"], output["created"]
 
     def identities(self) -> list[list[object]]:
         """Enqueue work under keys of every kind: [delivery ID, whether it was new] of each."""
-        done = self.script(IDENTITIES)
-        assert done.returncode == 0, done.stderr
-        found: list[list[object]] = json.loads(done.stdout)
-        return found
+        process = self.script(IDENTITIES)
+        assert process.returncode == 0, process.stderr
+        results: list[list[object]] = json.loads(process.stdout)
+        return results
 
     def script(self, text: str) -> subprocess.CompletedProcess[str]:
         """Run a program of this release's."""
@@ -131,34 +131,45 @@ class Release:
                 process.communicate()
 
 
-def this(folder: Path, who: str = "new") -> Release:
-    return Release(who, Path(sys.executable), folder, str(Path(redrive.__file__).parents[1]))
+def current_release(folder: Path, label: str = "new") -> Release:
+    return Release(label, Path(sys.executable), folder, str(Path(redrive.__file__).parents[1]))
 
 
-def build(place: Path, release: dict[str, str]) -> Path:
+def build(directory: Path, release: dict[str, str]) -> Path:
     """A release's wheel, from its commit."""
     commit = release["commit"]
-    known = subprocess.run(["git", "cat-file", "-e", f"{commit}^{{commit}}"], cwd=ROOT, capture_output=True, text=True)
-    if known.returncode != 0:
+    commit_check = subprocess.run(
+        ["git", "cat-file", "-e", f"{commit}^{{commit}}"], cwd=ROOT, capture_output=True, text=True
+    )
+    if commit_check.returncode != 0:
         shallow = subprocess.run(
             ["git", "rev-parse", "--is-shallow-repository"], cwd=ROOT, capture_output=True, text=True
         )
-        why = "this clone is shallow: fetch its history (git fetch --unshallow; in CI: fetch-depth: 0)"
+        reason = "this clone is shallow: fetch its history (git fetch --unshallow; in CI: fetch-depth: 0)"
         if shallow.stdout.strip() != "true":
-            why = f"git says: {known.stderr.strip()}"
-        pytest.fail(f"the commit of release {release['version']} ({commit}) is not in this repository; {why}")
-    extract(commit, place / "source")
-    alone = ["--no-isolation"] if find_spec("hatchling") else []
-    done = subprocess.run(
-        [sys.executable, "-m", "build", "--wheel", *alone, "--outdir", str(place), str(place / "source")],
-        cwd=place,
+            reason = f"git says: {commit_check.stderr.strip()}"
+        pytest.fail(f"the commit of release {release['version']} ({commit}) is not in this repository; {reason}")
+    extract(commit, directory / "source")
+    isolation_flags = ["--no-isolation"] if find_spec("hatchling") else []
+    process = subprocess.run(
+        [
+            sys.executable,
+            "-m",
+            "build",
+            "--wheel",
+            *isolation_flags,
+            "--outdir",
+            str(directory),
+            str(directory / "source"),
+        ],
+        cwd=directory,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
         timeout=120,
     )
-    assert done.returncode == 0, done.stdout
-    (wheel,) = place.glob("*.whl")
+    assert process.returncode == 0, process.stdout
+    (wheel,) = directory.glob("*.whl")
     return wheel
 
 
@@ -167,27 +178,27 @@ LATEST = max(commits(), key=Version)
 
 
 @pytest.fixture(scope="module", params=RELEASES, ids=lambda release: release["version"])
-def earlier(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> tuple[str, Path]:
+def earlier_release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> tuple[str, Path]:
     """(version, Python) of each earlier release, in an environment of its own with this one's dependencies."""
     version = Version(request.param["version"]).public
-    place = tmp_path_factory.mktemp("release")
-    wheel = build(place, request.param)
-    venv = place / "venv"
+    directory = tmp_path_factory.mktemp("release")
+    wheel = build(directory, request.param)
+    venv = directory / "venv"
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(venv)], check=True, timeout=60)
     python = venv / "bin" / "python"
     (packages,) = (venv / "lib").glob("python*/site-packages")
     shutil.unpack_archive(wheel, packages, "zip")
     # After the environment's own packages, so that redrive is the wheel's.
     (packages / "shared.pth").write_text(sysconfig.get_path("purelib") + "\n")
-    said = subprocess.run(
+    probe_output = subprocess.run(
         [str(python), "-I", "-c", "import redrive; print(redrive.__version__, redrive.__file__)"],
         capture_output=True,
         text=True,
         check=True,
         timeout=60,
     ).stdout.split()
-    assert said[0] == version
-    assert Path(said[1]).is_relative_to(packages)
+    assert probe_output[0] == version
+    assert Path(probe_output[1]).is_relative_to(packages)
     return version, python
 
 
@@ -199,15 +210,15 @@ def folder(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def old(earlier: tuple[str, Path], folder: Path) -> Iterator[Release]:
-    release = Release("old", earlier[1], folder)
+def old(earlier_release: tuple[str, Path], folder: Path) -> Iterator[Release]:
+    release = Release("old", earlier_release[1], folder)
     yield release
     release.stop()
 
 
 @pytest.fixture
 def new(folder: Path) -> Iterator[Release]:
-    release = this(folder)
+    release = current_release(folder)
     yield release
     release.stop()
 
@@ -215,46 +226,48 @@ def new(folder: Path) -> Iterator[Release]:
 @pytest.mark.promise("identity-across-versions", "deploy-earlier-ledger")
 @pytest.mark.full_except(LATEST)
 def test_an_earlier_release_and_this_one_work_on_one_ledger(
-    earlier: tuple[str, Path], old: Release, new: Release, folder: Path
+    earlier_release: tuple[str, Path], old: Release, new: Release, folder: Path
 ) -> None:
     old.ok("init", "-q")
-    here = Redrive(f"sqlite:///{folder / 'ledger.db'}")
+    app = Redrive(f"sqlite:///{folder / 'ledger.db'}")
     before = old.identities()
     assert [created for _, created in before] == [True] * len(KEYS)
-    meeting = old.start("worker", "-q")
+    old_worker = old.start("worker", "-q")
     old.enqueue("meet", '"first"')
     until(lambda: (folder / "met-old").exists())
     # The first phase, under the running worker of the earlier release.
     new.ok("migrate", "-q")
-    assert enqueue(here, "meet", "second")[1]
-    fresh = new.start("worker", "-q")
+    assert enqueue(app, "meet", "second")[1]
+    new_worker = new.start("worker", "-q")
     until(lambda: (folder / "met-new").exists())
-    assert (folder / "met-old").read_text() == earlier[0]
+    assert (folder / "met-old").read_text() == earlier_release[0]
     assert (folder / "met-new").read_text() == __version__
     # The identities, and what each decides of the other's.
-    with here:
-        jobs = [here.enqueue("work", n, key=key, policy=POLICY, allow_unknown=True) for n, key in enumerate(KEYS)]
+    with app:
+        jobs = [app.enqueue("work", n, key=key, policy=POLICY, allow_unknown=True) for n, key in enumerate(KEYS)]
         assert [[job.delivery_id, job.created] for job in jobs] == [[delivery, False] for delivery, _ in before]
         assert len({delivery for delivery, _ in before}) == len(KEYS)
-        there = here.enqueue("work", 100, key="100", policy=POLICY, allow_unknown=True).delivery_id
-    assert old.enqueue("work", "100") == (there, False)
+        delivery_id = app.enqueue("work", 100, key="100", policy=POLICY, allow_unknown=True).delivery_id
+    assert old.enqueue("work", "100") == (delivery_id, False)
     # What only the new release executes waits for it.
-    fresh.terminate()
-    assert finished(fresh).code == 0
-    added = enqueue(here, "added", 201)[0]
+    new_worker.terminate()
+    assert wait_for_exit(new_worker).code == 0
+    added = enqueue(app, "added", 201)[0]
     old.enqueue("work", "200")
     until(lambda: "old 200\n" in (folder / "ran").read_text())
-    with here:
-        view = here.operations.show(added)
+    with app:
+        view = app.operations.show(added)
     assert (view.disposition, view.attempt, view.deferrals) == ("waiting", 0, 0)
-    meeting.terminate()
-    assert finished(meeting).code == 0
+    old_worker.terminate()
+    assert wait_for_exit(old_worker).code == 0
     new.ok("worker", "--until-idle", "-q")
-    ran = [line.split(" ", 1) for line in (folder / "ran").read_text().splitlines()]
-    assert sorted(int(payload) for _, payload in ran) == [*range(len(KEYS)), 100, 200, 201]
-    assert ["new", "201"] in ran
+    runs = [line.split(" ", 1) for line in (folder / "ran").read_text().splitlines()]
+    assert sorted(int(payload) for _, payload in runs) == [*range(len(KEYS)), 100, 200, 201]
+    assert ["new", "201"] in runs
     counts = old.ok("status", "-o", "json").json["dispositions"]
-    assert {word: count["count"] for word, count in counts.items() if count["count"]} == {"delivered": len(ran) + 2}
+    assert {disposition: count["count"] for disposition, count in counts.items() if count["count"]} == {
+        "delivered": len(runs) + 2
+    }
     for release in (old, new):
         release.ok("verify", "-q")
 
@@ -262,11 +275,11 @@ def test_an_earlier_release_and_this_one_work_on_one_ledger(
 @pytest.mark.promise("deploy-old-worker-leaves")
 @pytest.mark.full_except(LATEST)
 def test_an_earlier_release_refuses_a_schema_that_a_later_one_broke(old: Release, new: Release, folder: Path) -> None:
-    from tests.acceptance.fleet_support import plant_step
+    from tests.acceptance.fleet_support import insert_unknown_migration
 
     old.ok("init", "-q")
     new.ok("migrate", "-q")
-    plant_step(f"sqlite:///{folder / 'ledger.db'}", 900, breaking=True)
+    insert_unknown_migration(f"sqlite:///{folder / 'ledger.db'}", 900, breaking=True)
     for release in (old, new):
         refused = release.run("worker")
         assert refused.code == 1
@@ -307,48 +320,48 @@ def test_a_fleet_on_postgresql_is_deployed_in_two_phases(folder: Path, successor
     url = database.replace("postgres@", f"postgres:{secret}@")
     (folder / "shop.py").write_text(APP.format(url=url))
     (folder / "redrive.toml").write_text(f'app = "shop:app"\nledger = "{url}"\n')
-    today, here = this(folder, "old"), Redrive(url)
-    said: list[str] = []
+    current, app = current_release(folder, "old"), Redrive(url)
+    outputs: list[str] = []
     try:
-        here.init()
-        running = today.start("worker")
-        enqueue(here, "meet", "first")
+        app.init()
+        old_worker = current.start("worker")
+        enqueue(app, "meet", "first")
         until(lambda: (folder / "met-old").exists())
-        said.append(successor.ok("migrate").out)
-        assert "later" in said[-1]
-        assert "no_way_back" not in said[-1]
-        newer = successor.start("worker")
-        enqueue(here, "meet", "second")
+        outputs.append(successor.ok("migrate").out)
+        assert "later" in outputs[-1]
+        assert "no_way_back" not in outputs[-1]
+        new_worker = successor.start("worker")
+        enqueue(app, "meet", "second")
         until(lambda: (folder / "met-new").exists())
-        assert [(folder / f"met-{who}").read_text() for who in ("old", "new")] == [__version__, NEXT]
-        there = enqueue(here, "work", 1)[0]
-        assert successor.enqueue("work", "1") == (there, False)
-        with here:
-            assert [worker.version for worker in here.operations.workers()] == [NEXT, __version__]
+        assert [(folder / f"met-{label}").read_text() for label in ("old", "new")] == [__version__, NEXT]
+        delivery_id = enqueue(app, "work", 1)[0]
+        assert successor.enqueue("work", "1") == (delivery_id, False)
+        with app:
+            assert [worker.version for worker in app.operations.workers()] == [NEXT, __version__]
         items = successor.ok("envelope", "list", "-o", "json").json["items"]
         served = {item["handler"]: item["worker_versions"] for item in items}
         assert (served["work"], served["added"]) == ([__version__, NEXT], [NEXT])
         # The second phase is refused while the earlier release works, and forced it makes that end in good order.
         refused = successor.run("migrate", "--finish")
-        said.append(refused.err)
+        outputs.append(refused.err)
         assert refused.code == 6
         assert __version__ in refused.err
         successor.ok("migrate", "--finish", "--force", "-q")
-        ended = finished(running)
-        said += [ended.out, ended.err]
-        assert ended.code == 1
-        assert "not compatible" in ended.err
-        assert "upgrade redrive on this host" in ended.err
-        assert newer.poll() is None
-        with here, pytest.raises(LedgerVersion, match="not compatible") as caught:
-            here.operations.due()
-        said.append(str(caught.value))
+        result = wait_for_exit(old_worker)
+        outputs += [result.out, result.err]
+        assert result.code == 1
+        assert "not compatible" in result.err
+        assert "upgrade redrive on this host" in result.err
+        assert new_worker.poll() is None
+        with app, pytest.raises(LedgerVersion, match="not compatible") as caught:
+            app.operations.due()
+        outputs.append(str(caught.value))
         successor.enqueue("work", "2")
         until(lambda: "new 2\n" in (folder / "ran").read_text())
-        newer.terminate()
-        ended = finished(newer)
-        said += [ended.out, ended.err, successor.ok("verify").out]
-        assert ended.code == 0
+        new_worker.terminate()
+        result = wait_for_exit(new_worker)
+        outputs += [result.out, result.err, successor.ok("verify").out]
+        assert result.code == 0
     finally:
-        today.stop()
-    assert not any(secret in text for text in said)
+        current.stop()
+    assert not any(secret in text for text in outputs)

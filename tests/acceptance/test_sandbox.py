@@ -34,7 +34,7 @@ def application() -> tuple[Redrive, list[tuple[int, object]]]:
 
 
 @pytest.mark.promise("sandbox-runs-the-engine")
-def test_work_runs_when_the_test_says_so_and_retries_come_at_their_time() -> None:
+def test_drain_runs_jobs_and_advances_the_clock_to_each_retry() -> None:
     app, calls = application()
     with Sandbox(app) as sandbox:
         app.enqueue("welcome", {"name": "Ada", "at": (1, 2)}, key="user-7")
@@ -64,36 +64,36 @@ def test_an_async_test_drains_in_its_own_loop() -> None:
 
 
 @pytest.mark.promise("sandbox-runs-the-engine")
-def test_what_dies_fails_the_test_with_the_handlers_own_exception() -> None:
+def test_dead_letter_fails_the_test_with_the_handlers_exception() -> None:
     app, calls = application()
     with Sandbox(app) as sandbox:
         app.enqueue("welcome", {"wrong": 1}, key=1)
-        with pytest.raises(UnexpectedDeadLetters, match=r"welcome dlv_\w+: attempts_exhausted") as died:
+        with pytest.raises(UnexpectedDeadLetters, match=r"welcome dlv_\w+: attempts_exhausted") as caught:
             sandbox.drain()
-        assert isinstance(died.value.__cause__, KeyError)
+        assert isinstance(caught.value.__cause__, KeyError)
         assert len(calls) == JOBS.max_attempts
         app.enqueue("welcome", {"closed": 1}, key=2)
         sandbox.drain(may_die=True)
-        assert [letter.cause for letter in sandbox.dead_letters()] == ["permanent", "attempts_exhausted"]
+        assert [dead_letter.cause for dead_letter in sandbox.dead_letters()] == ["permanent", "attempts_exhausted"]
         sandbox.drain()  # what was dead before fails nothing
 
 
 @pytest.mark.promise("sandbox-tells-what-was-accepted")
-def test_what_was_enqueued_is_found_by_payload_and_fields_and_a_miss_lists_what_there_is() -> None:
+def test_assert_enqueued_matches_by_fields_and_lists_jobs_on_a_miss() -> None:
     app, _ = application()
     with Sandbox(app) as sandbox:
         app.enqueue("welcome", {"name": "Ada"}, key=("user", 7), tenant="acme", destination="mail")
         app.enqueue("welcome", {"name": "Bob"}, key=("user", 8))
-        found = sandbox.assert_enqueued("welcome", {"name": "Ada"}, key=("user", 7), tenant="acme", times=1)
-        assert found.view.destination == "mail"
-        for wrong in ({"payload": {"name": "Eve"}}, {"tenant": "other"}, {"times": 1}):
+        job = sandbox.assert_enqueued("welcome", {"name": "Ada"}, key=("user", 7), tenant="acme", times=1)
+        assert job.view.destination == "mail"
+        for mismatch in ({"payload": {"name": "Eve"}}, {"tenant": "other"}, {"times": 1}):
             with pytest.raises(AssertionError, match=r"welcome \{'name': 'Bob'\} key='user/8' tenant='default'"):
-                sandbox.assert_enqueued("welcome", **wrong)
+                sandbox.assert_enqueued("welcome", **mismatch)
 
 
 @pytest.mark.promise("sandbox-tells-what-was-accepted")
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
-def test_a_transaction_that_is_open_shows_its_own_work(kind: str, request: pytest.FixtureRequest) -> None:
+def test_assert_enqueued_sees_jobs_in_an_open_transaction(kind: str, request: pytest.FixtureRequest) -> None:
     app, calls = application()
     url = request.getfixturevalue("database") if kind == "postgres" else "sqlite:///shop.db"
     if kind == "sqlite":
@@ -108,16 +108,16 @@ def test_a_transaction_that_is_open_shows_its_own_work(kind: str, request: pytes
             sandbox.drain()
         assert len(calls) == 3
     # The next test finds nothing of this one.
-    left = {
+    leftover_queries = {
         "sqlite": "SELECT name FROM sqlite_schema WHERE name NOT LIKE 'sqlite_%'",
         "postgres": "SELECT nspname FROM pg_namespace WHERE nspname LIKE 'redrive%'",
     }
     with engine.connect() as connection:
-        assert connection.execute(sa.text(left[kind])).all() == []
+        assert connection.execute(sa.text(leftover_queries[kind])).all() == []
 
 
 @pytest.mark.promise("sandbox-has-a-receiver")
-def test_an_inbox_gets_signed_webhooks_and_answers_as_told() -> None:
+def test_inbox_receives_signed_webhooks_and_responds_as_configured() -> None:
     app, _ = application()
     with Sandbox(app) as sandbox:
         orders, everything = sandbox.inbox("order.*"), sandbox.inbox()
@@ -134,7 +134,7 @@ def test_an_inbox_gets_signed_webhooks_and_answers_as_told() -> None:
 
 
 @pytest.mark.promise("sandbox-has-fixtures")
-def test_pytest_has_the_fixtures_without_being_told(pytester: pytest.Pytester) -> None:
+def test_pytest_fixtures_are_available_without_configuration(pytester: pytest.Pytester) -> None:
     pytester.makepyfile(
         """
         import pytest

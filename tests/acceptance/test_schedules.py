@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.acceptance.cli_rig import command, environment, finished, ok, run, spawn
+from tests.acceptance.cli_rig import command, environment, ok, run, spawn, wait_for_exit
 from tests.services.needs import required
 from tests.wording import mentions
 
@@ -38,7 +38,7 @@ def report(ctx, job):
 
 @pytest.mark.promise("schedule-once")
 def test_a_job_runs_once_for_each_due_time_over_restarts(tmp_path: Path) -> None:
-    clock, ran = Clock(datetime(2026, 8, 21, 0, 30, tzinfo=UTC)), list[str]()
+    clock, due_times = Clock(datetime(2026, 8, 21, 0, 30, tzinfo=UTC)), list[str]()
 
     def work() -> Any:
         """As a worker of a new deploy."""
@@ -47,16 +47,16 @@ def test_a_job_runs_once_for_each_due_time_over_restarts(tmp_path: Path) -> None
             @app.schedule("report", cron="0 2 * * *", timezone="Europe/Berlin", payload={"format": "pdf"})
             def report(context: Context, job: Any) -> None:
                 assert job["format"] == "pdf"
-                ran.append(job["due"])
+                due_times.append(job["due"])
 
             app.init()
             return app.run(burst=True)
 
     for hours in range(50):
         work()
-        assert len(ran) == hours // 24
+        assert len(due_times) == hours // 24
         clock.advance("1h")
-    assert ran == ["2026-08-22T00:00Z", "2026-08-23T00:00Z"]
+    assert due_times == ["2026-08-22T00:00Z", "2026-08-23T00:00Z"]
 
 
 @pytest.mark.promise("schedule-survives-kills")
@@ -74,17 +74,17 @@ def test_a_worker_killed_while_it_starts_a_run_neither_loses_nor_repeats_it(
         app.init()
         app.run(burst=True)
     settings = {"REDRIVE_APP": "shop:app"}
-    killed = finished(spawn("worker", "--burst", cwd=tmp_path, REDRIVE_FAILPOINT=f"{point}:1", **settings))
+    killed = wait_for_exit(spawn("worker", "--burst", cwd=tmp_path, REDRIVE_FAILPOINT=f"{point}:1", **settings))
     assert killed.code == -9
     assert not (tmp_path / "runs").exists()
     workers = [spawn("worker", "--burst", cwd=tmp_path, **settings) for _ in range(2)]
-    assert [finished(worker).code for worker in workers] == [0, 0]
+    assert [wait_for_exit(worker).code for worker in workers] == [0, 0]
     (line,) = (tmp_path / "runs").read_text().splitlines()
     assert line[13:17] == ":00Z"
 
 
 @pytest.mark.promise("schedule-commands")
-def test_the_commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_schedule_commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     (tmp_path / "cron_shop.py").write_text(APP)
     (tmp_path / "redrive.toml").write_text(
@@ -93,12 +93,12 @@ def test_the_commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     ok("init")
     assert [view["name"] for view in ok("schedule", "list", "-o", "json").json["items"]] == ["report", "tokyo"]
     assert ok("schedule", "list", "--fail").out.count("no worker") == 2
-    shown = ok("schedule", "next", "tokyo", "-n", "2").out
-    assert shown.count(" 00:30:00Z") == shown.count("T09:30:00+09:00") == 2
-    again = ("schedule", "run", "report", "--at", "2026-08-21T02:00Z", "--reason", "asked")
-    assert ok(*again).out == "report will run for 2026-08-21 02:00:00Z\n"
+    output = ok("schedule", "next", "tokyo", "-n", "2").out
+    assert output.count(" 00:30:00Z") == output.count("T09:30:00+09:00") == 2
+    run_command = ("schedule", "run", "report", "--at", "2026-08-21T02:00Z", "--reason", "asked")
+    assert ok(*run_command).out == "report will run for 2026-08-21 02:00:00Z\n"
     ok("worker", "--burst")
-    assert mentions(ok(*again).out, "report has run", "2026-08-21 02:00:00Z", "dlv_")
+    assert mentions(ok(*run_command).out, "report has run", "2026-08-21 02:00:00Z", "dlv_")
     span = ("--from", "2026-08-21T00:00Z", "--to", "2026-08-21T04:00Z")
     assert ok("schedule", "backfill", "report", *span).out.startswith("3 runs of report")
     ok("worker", "--burst")
@@ -107,61 +107,65 @@ def test_the_commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert run("schedule", "pause", "report", "--reason", "audit").code == 6
     assert ok("schedule", "resume", "report", "-o", "json").json["paused_at"] is None
     history = ok("schedule", "history", "report", "--decision", "run", "-o", "json").json["items"]
-    assert [one["due_at"][11:16] for one in history] == ["03:00", "02:00", "01:00", "00:00"]
+    assert [entry["due_at"][11:16] for entry in history] == ["03:00", "02:00", "01:00", "00:00"]
     assert ok("schedule", "history", "report").out.count("delivered") == 4
-    wrong = run("schedule", "run", "reprot")
-    assert (wrong.code, "there is no schedule 'reprot'" in wrong.err) == (1, True)
+    typo_result = run("schedule", "run", "reprot")
+    assert (typo_result.code, "there is no schedule 'reprot'" in typo_result.err) == (1, True)
 
 
 def test_a_sandbox_runs_a_schedule_when_the_test_asks(tmp_path: Path) -> None:
-    ran: list[str] = []
+    due_times: list[str] = []
     app = Redrive(f"sqlite:///{tmp_path}/r.db")
-    app.schedule("report", every="1m")(lambda context, job: ran.append(job["due"]))
+    app.schedule("report", every="1m")(lambda context, job: due_times.append(job["due"]))
     with Sandbox(app, clock=Clock(datetime(2026, 8, 21, 2, 0, tzinfo=UTC))) as sandbox:
         sandbox.clock.advance("1d")
         sandbox.drain()
-        assert ran == []
+        assert due_times == []
         app.schedules.run("report")
         sandbox.drain()
-        assert ran == ["2026-08-22T02:00Z"]
+        assert due_times == ["2026-08-22T02:00Z"]
 
 
-def test_a_schedule_of_a_handler_that_is_not_there_stops_the_worker_at_its_start(tmp_path: Path) -> None:
+def test_schedule_with_a_missing_handler_fails_worker_startup(tmp_path: Path) -> None:
     with Redrive(f"sqlite:///{tmp_path}/r.db", schedules={"report": {"cron": "@daily"}}) as app:
         app.init()
         with pytest.raises(ConfigError, match=r"handler 'report'.* not have"):
             app.run(burst=True)
 
 
-def test_the_page_s_examples_say_the_same(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_documented_python_and_toml_schedules_are_equivalent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     page = (Path(__file__).parents[2] / "docs" / "schedules.md").read_text("utf-8")
     (code,), (table,) = (re.findall(rf"```{kind}\n(.*?)```", page, re.DOTALL) for kind in ("python", "toml"))
-    names: dict[str, Any] = {}
-    exec(code, names)
-    report = names["jobs"].known_schedules["report"]
-    same = parse_schedules(tomllib.loads(table)["schedules"])["report"]
-    assert str(report.timing) == str(same.timing) == "0 2 * * * Europe/Berlin"
-    assert (report.handler, report.catch_up, report.overlap) == (same.handler, same.catch_up, same.overlap)
+    namespace: dict[str, Any] = {}
+    exec(code, namespace)
+    report = namespace["jobs"].known_schedules["report"]
+    toml_schedule = parse_schedules(tomllib.loads(table)["schedules"])["report"]
+    assert str(report.timing) == str(toml_schedule.timing) == "0 2 * * * Europe/Berlin"
+    assert (report.handler, report.catch_up, report.overlap) == (
+        toml_schedule.handler,
+        toml_schedule.catch_up,
+        toml_schedule.overlap,
+    )
 
 
 @pytest.mark.promise("schedule-run-repeatable")
-def test_the_page_s_call_over_http_asks_for_one_run_however_often(tmp_path: Path) -> None:
+def test_documented_http_trigger_is_idempotent(tmp_path: Path) -> None:
     required("curl")
     page = (Path(__file__).parents[2] / "docs" / "schedules.md").read_text("utf-8")
     (block,) = re.findall(r"```console\n(\$ TOKEN=.*?)```", page, re.DOTALL)
-    ran: list[str] = []
+    due_times: list[str] = []
     with Redrive(f"sqlite:///{tmp_path}/r.db") as app:
-        app.schedule("report", cron="@daily")(lambda context, job: ran.append(job["due"]))
+        app.schedule("report", cron="@daily")(lambda context, job: due_times.append(job["due"]))
         app.init()
         server = AsgiServer(beside(Api(app), Console(app)), "127.0.0.1", 0, only=True)
         try:
             script = re.sub(r"^\$ ", "", block, flags=re.MULTILINE).replace("http://127.0.0.1:8787", server.address)
             script = f'redrive() {{ {shlex.join(command())} "$@"; }}\n{script}\n{script}'
             env = environment(REDRIVE_LEDGER=f"sqlite:///{tmp_path}/r.db")
-            done = subprocess.run(["sh", "-ec", script], env=env, capture_output=True, text=True, check=True)
+            process = subprocess.run(["sh", "-ec", script], env=env, capture_output=True, text=True, check=True)
         finally:
             server.close()
-        assert done.stdout.count('"decision":"requested"') == 2, done.stdout
+        assert process.stdout.count('"decision":"requested"') == 2, process.stdout
         app.run(burst=True)
-    assert ran == ["2026-08-21T02:00Z"]
+    assert due_times == ["2026-08-21T02:00Z"]

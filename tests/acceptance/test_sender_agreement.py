@@ -25,10 +25,10 @@ HEADERS = [
     (b"X-Twice", b"1"),
     (b"X-Twice", b"2"),
 ]
-Seen = list[tuple[str, list[tuple[bytes, bytes]], bytes]]
+ReceivedRequests = list[tuple[str, list[tuple[bytes, bytes]], bytes]]
 
 
-def answer(path: str, body: bytes) -> tuple[int, list[tuple[str, str]], list[bytes]]:
+def response_for(path: str, body: bytes) -> tuple[int, list[tuple[str, str]], list[bytes]]:
     """What both servers answer: a status, headers, and the pieces of a body."""
     if path == "/gzip":
         return 200, [("Content-Encoding", "gzip")], [gzip.compress(b"hello", mtime=0)]
@@ -42,15 +42,15 @@ def answer(path: str, body: bytes) -> tuple[int, list[tuple[str, str]], list[byt
 
 
 @asynccontextmanager
-async def aiohttp_server(seen: Seen):  # type: ignore[no-untyped-def]
-    async def handle(asked: web.Request) -> web.StreamResponse:
-        body = await asked.read()
-        seen.append((asked.raw_path, [(name.lower(), value) for name, value in asked.raw_headers], body))
-        status, headers, pieces = answer(asked.path, body)
+async def aiohttp_server(received: ReceivedRequests):  # type: ignore[no-untyped-def]
+    async def handle(incoming: web.Request) -> web.StreamResponse:
+        body = await incoming.read()
+        received.append((incoming.raw_path, [(name.lower(), value) for name, value in incoming.raw_headers], body))
+        status, headers, pieces = response_for(incoming.path, body)
         if len(pieces) == 1:
             return web.Response(status=status, headers=headers, body=pieces[0])
         response = web.StreamResponse(status=status, headers=headers)
-        await response.prepare(asked)
+        await response.prepare(incoming)
         for piece in pieces:
             await response.write(piece)
         await response.write_eof()
@@ -69,17 +69,17 @@ async def aiohttp_server(seen: Seen):  # type: ignore[no-untyped-def]
 
 
 @asynccontextmanager
-async def uvicorn_server(seen: Seen):  # type: ignore[no-untyped-def]
+async def uvicorn_server(received: ReceivedRequests):  # type: ignore[no-untyped-def]
     async def app(scope, receive, send):  # type: ignore[no-untyped-def]
         body = b""
-        more = True
-        while more:
+        more_body = True
+        while more_body:
             message = await receive()
             body += message.get("body", b"")
-            more = message.get("more_body", False)
+            more_body = message.get("more_body", False)
         target = scope["raw_path"].decode() + ("?" + scope["query_string"].decode() if scope["query_string"] else "")
-        seen.append((target, list(scope["headers"]), body))
-        status, headers, pieces = answer(scope["path"], body)
+        received.append((target, list(scope["headers"]), body))
+        status, headers, pieces = response_for(scope["path"], body)
         raw = [(name.lower().encode(), value.encode()) for name, value in headers]
         if len(pieces) == 1:
             raw.append((b"content-length", b"%d" % len(pieces[0])))
@@ -91,7 +91,7 @@ async def uvicorn_server(seen: Seen):  # type: ignore[no-untyped-def]
     config = uvicorn.Config(app, host="127.0.0.1", port=0, lifespan="off", log_level="critical")
     server = uvicorn.Server(config)
     server.install_signal_handlers = lambda: None  # type: ignore[attr-defined]
-    task = asyncio.create_task(server._serve())
+    task = asyncio.create_task(server._serve_tenant())
     try:
         for _ in range(1000):
             if server.started:
@@ -106,22 +106,22 @@ async def uvicorn_server(seen: Seen):  # type: ignore[no-untyped-def]
 @pytest.mark.promise("http-parser")
 @both_loops
 @pytest.mark.parametrize("serve", [aiohttp_server, uvicorn_server])
-def test_each_server_sees_exactly_what_was_asked(run, serve):
+def test_each_server_receives_the_exact_request(run, serve):
     async def main() -> None:
-        seen: Seen = []
-        async with serve(seen) as port:
+        received: ReceivedRequests = []
+        async with serve(received) as port:
             sender = Sender()
-            at = endpoint(port)
+            server_endpoint = endpoint(port)
             for body in BODIES:
-                response = await sender.send(request(at, body, headers=HEADERS, target=b"/a%20b?x=%2F&y"))
+                response = await sender.send(request(server_endpoint, body, headers=HEADERS, target=b"/a%20b?x=%2F&y"))
                 assert isinstance(response, Response)
                 assert (response.status, response.body, response.truncated) == (200, b"%d" % len(body), False)
             assert sender.connections == 1  # both keep the connection, and so do we
             await sender.close()
-        assert len(seen) == len(BODIES)
-        for body, (target, headers, got) in zip(BODIES, seen, strict=True):
+        assert len(received) == len(BODIES)
+        for body, (target, headers, received_body) in zip(BODIES, received, strict=True):
             assert target == "/a%20b?x=%2F&y"
-            assert got == body
+            assert received_body == body
             assert headers == [
                 (b"host", b"127.0.0.1:%d" % port),
                 (b"accept-encoding", b"identity"),
@@ -148,10 +148,10 @@ def test_each_server_sees_exactly_what_was_asked(run, serve):
         (b"/chunks", 200, b"onetwothree"),
     ],
 )
-def test_each_server_is_understood_and_nothing_is_followed_or_decoded(run, serve, path, status, body):
+def test_responses_are_parsed_without_following_redirects_or_decoding(run, serve, path, status, body):
     async def main() -> None:
-        seen: Seen = []
-        async with serve(seen) as port:
+        received: ReceivedRequests = []
+        async with serve(received) as port:
             sender = Sender()
             for _ in range(3):
                 response = await sender.send(request(endpoint(port), target=path))
@@ -159,6 +159,6 @@ def test_each_server_is_understood_and_nothing_is_followed_or_decoded(run, serve
                 assert (response.status, response.body, response.truncated) == (status, body, False)
             assert sender.connections == 1
             await sender.close()
-        assert [target for target, _, _ in seen] == [path.decode()] * 3
+        assert [target for target, _, _ in received] == [path.decode()] * 3
 
     run(main())

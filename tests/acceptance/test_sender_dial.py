@@ -10,12 +10,12 @@ import threading
 import time
 
 import pytest
-from tests.acceptance.scripted_server import OK, Deaf, Fin, ReadRequest, Rst, ScriptedServer, Send, Tunnel
+from tests.acceptance.scripted_server import OK, Fin, ReadRequest, Rst, ScriptedServer, Send, StopReading, Tunnel
 from tests.acceptance.sender_rig import (
     LATE_S,
     SHORT,
+    FakeResolver,
     Fault,
-    Names,
     Phase,
     Proxy,
     Response,
@@ -27,10 +27,10 @@ from tests.acceptance.sender_rig import (
     closed_port,
     endpoint,
     no_loopback,
-    one,
     only_loopback,
     open_files,
     request,
+    send_once,
 )
 from tests.services.needs import required
 
@@ -45,7 +45,7 @@ SERVE = [ReadRequest(), Send(OK)]
 @pytest.mark.promise("unsent-exact", "deadlines-each")
 @both_loops
 @pytest.mark.parametrize(
-    ("answer", "fault", "detail"),
+    ("dns_result", "fault", "detail"),
     [
         (socket.gaierror(socket.EAI_NONAME, "x"), Fault.REFUSED, "EAI_NONAME"),
         (socket.gaierror(socket.EAI_AGAIN, "x"), Fault.REFUSED, "EAI_AGAIN"),
@@ -56,37 +56,37 @@ SERVE = [ReadRequest(), Send(OK)]
         (None, Fault.TIMEOUT, "dns"),
     ],
 )
-def test_o07_a_name_that_does_not_resolve_is_unsent(run, answer, fault, detail):
-    names = Names(a_example=answer)
-    seen = run(one(request(endpoint(80, "a.example"), timeouts=SHORT), resolver=names))
-    assert seen == TransportFailure(Phase.DNS, fault, False, detail)
-    assert names.asked == ["a.example."]
+def test_o07_a_name_that_does_not_resolve_is_unsent(run, dns_result, fault, detail):
+    resolver = FakeResolver(a_example=dns_result)
+    result = run(send_once(request(endpoint(80, "a.example"), timeouts=SHORT), resolver=resolver))
+    assert result == TransportFailure(Phase.DNS, fault, False, detail)
+    assert resolver.asked == ["a.example."]
 
 
 @pytest.mark.promise("worker-slow-does-not-block")
 @both_loops
-def test_one_silent_name_does_not_hold_up_another(run):
+def test_hanging_dns_lookup_does_not_block_another(run):
     async def main() -> None:
-        silent = threading.Event()
+        release = threading.Event()
 
         def getaddrinfo(host: str, port: int) -> list[str]:
             if host == "hole.example.":
-                silent.wait(10)
+                release.wait(10)
             return ["127.0.0.1"]
 
         sender = Sender(resolver=SystemResolver(getaddrinfo=getaddrinfo, max_lookups=4))
-        hole = [
+        hanging_sends = [
             asyncio.create_task(sender.send(request(endpoint(server.port, "hole.example"), timeouts=SHORT)))
             for _ in range(30)
         ]
         await asyncio.sleep(0)
         for _ in range(3):
-            seen = await sender.send(request(endpoint(server.port, "a.example"), timeouts=SHORT, fresh=True))
-            assert isinstance(seen, Response)
-        for seen in await asyncio.gather(*hole):
-            assert seen == TransportFailure(Phase.DNS, Fault.TIMEOUT, False, "dns")
+            result = await sender.send(request(endpoint(server.port, "a.example"), timeouts=SHORT, fresh=True))
+            assert isinstance(result, Response)
+        for result in await asyncio.gather(*hanging_sends):
+            assert result == TransportFailure(Phase.DNS, Fault.TIMEOUT, False, "dns")
         assert sender.connections == 0
-        silent.set()
+        release.set()
         await sender.close()
 
     with ScriptedServer(SERVE) as server:
@@ -97,8 +97,8 @@ def test_one_silent_name_does_not_hold_up_another(run):
 @both_loops
 def test_a_real_look_up_of_localhost(run):
     with ScriptedServer(SERVE) as server:
-        seen = run(one(request(endpoint(server.port, "localhost", guard=only_loopback))))
-    assert isinstance(seen, Response)
+        result = run(send_once(request(endpoint(server.port, "localhost", guard=only_loopback))))
+    assert isinstance(result, Response)
     assert b"Host: localhost:%d\r\n" % server.port in server.requests[0]
 
 
@@ -109,49 +109,49 @@ def test_a_real_look_up_of_localhost(run):
 @pytest.mark.parametrize(
     "host", ["127.0.0.1", "127.1", "2130706433", "0x7f000001", "0177.0.0.1", "::1", "::ffff:127.0.0.1"]
 )
-def test_o67_a_literal_is_judged_by_what_it_means(host):
-    judged: list[IPAddress] = []
+def test_o67_guard_checks_the_parsed_form_of_an_ip_literal(host):
+    checked_addresses: list[IPAddress] = []
 
     def guard(address: IPAddress) -> str | None:
-        judged.append(address)
+        checked_addresses.append(address)
         return "no"
 
     with ScriptedServer(SERVE) as server:
-        seen = asyncio.run(one(request(endpoint(server.port, host, guard=guard))))
-    assert seen == TransportFailure(Phase.GUARD, Fault.FORBIDDEN, False, "no")
-    assert str(judged[0]) in ("127.0.0.1", "::1", "::ffff:7f00:1")
+        result = asyncio.run(send_once(request(endpoint(server.port, host, guard=guard))))
+    assert result == TransportFailure(Phase.GUARD, Fault.FORBIDDEN, False, "no")
+    assert str(checked_addresses[0]) in ("127.0.0.1", "::1", "::ffff:7f00:1")
     assert server.connections == 0
 
 
 @pytest.mark.promise("guard-any-bad-rejects")
 @pytest.mark.parametrize(
-    "answer", [["192.0.2.1", "127.0.0.1"], ["127.0.0.1", "192.0.2.1"], ["192.0.2.1", "::1"], ["::1"]]
+    "addresses", [["192.0.2.1", "127.0.0.1"], ["127.0.0.1", "192.0.2.1"], ["192.0.2.1", "::1"], ["::1"]]
 )
-def test_o68_any_forbidden_address_rejects_the_host(answer):
+def test_o68_any_forbidden_address_rejects_the_host(addresses):
     with ScriptedServer(SERVE) as server:
-        asked = request(endpoint(server.port, "a.example", guard=no_loopback))
-        seen = asyncio.run(one(asked, resolver=Names(a_example=answer)))
-    assert seen == TransportFailure(Phase.GUARD, Fault.FORBIDDEN, False, "loopback")
+        outgoing = request(endpoint(server.port, "a.example", guard=no_loopback))
+        result = asyncio.run(send_once(outgoing, resolver=FakeResolver(a_example=addresses)))
+    assert result == TransportFailure(Phase.GUARD, Fault.FORBIDDEN, False, "loopback")
     assert server.connections == 0
 
 
 @pytest.mark.promise("guard-any-bad-rejects")
-def test_every_address_of_a_long_answer_is_judged():
-    answer = [f"192.0.2.{n}" for n in range(1, 100)] + ["127.0.0.1"]
-    asked = request(endpoint(80, "a.example", guard=no_loopback))
-    seen = asyncio.run(one(asked, resolver=Names(a_example=answer)))
-    assert seen == TransportFailure(Phase.GUARD, Fault.FORBIDDEN, False, "loopback")
+def test_guard_checks_every_address_of_a_long_dns_response():
+    addresses = [f"192.0.2.{n}" for n in range(1, 100)] + ["127.0.0.1"]
+    outgoing = request(endpoint(80, "a.example", guard=no_loopback))
+    result = asyncio.run(send_once(outgoing, resolver=FakeResolver(a_example=addresses)))
+    assert result == TransportFailure(Phase.GUARD, Fault.FORBIDDEN, False, "loopback")
 
 
 @pytest.mark.promise("guard-any-bad-rejects")
 def test_an_address_with_a_zone_is_forbidden():
-    asked = request(endpoint(80, "a.example"))
-    seen = asyncio.run(one(asked, resolver=Names(a_example=["fe80::1%1"])))
-    assert seen == TransportFailure(Phase.GUARD, Fault.FORBIDDEN, False, "zone")
+    outgoing = request(endpoint(80, "a.example"))
+    result = asyncio.run(send_once(outgoing, resolver=FakeResolver(a_example=["fe80::1%1"])))
+    assert result == TransportFailure(Phase.GUARD, Fault.FORBIDDEN, False, "zone")
 
 
 @pytest.mark.promise("guard-create-and-dial")
-def test_the_judged_address_is_the_one_that_is_dialled():
+def test_sender_connects_to_the_address_that_the_guard_checked():
     # A second answer would be a forbidden one: nobody asks twice.
     answers = [["127.0.0.1"], ["192.0.2.1"]]
 
@@ -160,9 +160,9 @@ def test_the_judged_address_is_the_one_that_is_dialled():
             return answers.pop(0)
 
     with ScriptedServer(SERVE) as server:
-        asked = request(endpoint(server.port, "a.example", guard=only_loopback))
-        seen = asyncio.run(one(asked, resolver=Rebinding()))
-    assert isinstance(seen, Response)
+        outgoing = request(endpoint(server.port, "a.example", guard=only_loopback))
+        result = asyncio.run(send_once(outgoing, resolver=Rebinding()))
+    assert isinstance(result, Response)
     assert answers == [["192.0.2.1"]]
 
 
@@ -172,17 +172,17 @@ def test_the_judged_address_is_the_one_that_is_dialled():
 @pytest.mark.promise("unsent-exact")
 @both_loops
 def test_a_refused_connection_is_unsent(run):
-    seen = run(one(request(endpoint(closed_port()))))
-    assert seen == TransportFailure(Phase.CONNECT, Fault.REFUSED, False, "ECONNREFUSED")
+    result = run(send_once(request(endpoint(closed_port()))))
+    assert result == TransportFailure(Phase.CONNECT, Fault.REFUSED, False, "ECONNREFUSED")
 
 
 @both_loops
 def test_the_next_address_is_tried_after_a_refusal(run):
     required("127.0.0.2")
     with ScriptedServer(SERVE) as server:
-        names = Names(a_example=["127.0.0.2", "::1", "127.0.0.1"])
-        seen = run(one(request(endpoint(server.port, "a.example")), resolver=names))
-    assert isinstance(seen, Response)
+        names = FakeResolver(a_example=["127.0.0.2", "::1", "127.0.0.1"])
+        result = run(send_once(request(endpoint(server.port, "a.example")), resolver=names))
+    assert isinstance(result, Response)
     assert len(server.requests) == 1
 
 
@@ -210,20 +210,20 @@ class FullBacklog:
 @pytest.mark.promise("unsent-exact", "deadlines-each")
 @both_loops
 def test_a_silent_address_times_out_in_connect(run):
-    with FullBacklog() as hole:
+    with FullBacklog() as blackhole:
         started = time.monotonic()
-        seen = run(one(request(endpoint(hole.port, "127.0.0.2"), timeouts=SHORT)))
-        took = time.monotonic() - started
-    assert seen == TransportFailure(Phase.CONNECT, Fault.TIMEOUT, False, "connect")
-    assert SHORT.connect - 0.01 <= took < SHORT.connect + LATE_S
+        result = run(send_once(request(endpoint(blackhole.port, "127.0.0.2"), timeouts=SHORT)))
+        elapsed_s = time.monotonic() - started
+    assert result == TransportFailure(Phase.CONNECT, Fault.TIMEOUT, False, "connect")
+    assert SHORT.connect - 0.01 <= elapsed_s < SHORT.connect + LATE_S
 
 
 @both_loops
 def test_a_silent_address_leaves_time_for_the_next(run):
-    names = Names(a_example=["127.0.0.2", "127.0.0.1"])
-    with FullBacklog() as hole, socket.socket() as listener:
+    names = FakeResolver(a_example=["127.0.0.2", "127.0.0.1"])
+    with FullBacklog() as blackhole, socket.socket() as listener:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        listener.bind(("127.0.0.1", hole.port))
+        listener.bind(("127.0.0.1", blackhole.port))
         listener.listen()
 
         def serve() -> None:
@@ -235,26 +235,26 @@ def test_a_silent_address_leaves_time_for_the_next(run):
 
         thread = threading.Thread(target=serve)
         thread.start()
-        seen = run(one(request(endpoint(hole.port, "a.example"), timeouts=SHORT), resolver=names))
+        result = run(send_once(request(endpoint(blackhole.port, "a.example"), timeouts=SHORT), resolver=names))
         thread.join(5)
-    assert isinstance(seen, Response)
+    assert isinstance(result, Response)
 
 
 @both_loops
-def test_no_descriptor_left_is_our_own_fault(run):
+def test_file_descriptor_exhaustion_is_a_local_fault(run):
     async def main() -> None:
         sender = Sender()
-        asked = request(endpoint(9))
+        outgoing = request(endpoint(9))
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         free = socket.socket()
         lowest = free.fileno()
         free.close()
         resource.setrlimit(resource.RLIMIT_NOFILE, (lowest, hard))
         try:
-            seen = await sender.send(asked)
+            result = await sender.send(outgoing)
         finally:
             resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
-        assert seen == TransportFailure(Phase.CONNECT, Fault.OURS, False, "EMFILE")
+        assert result == TransportFailure(Phase.CONNECT, Fault.OURS, False, "EMFILE")
         await sender.close()
 
     run(main())
@@ -282,16 +282,16 @@ def test_failures_leave_no_descriptor_open(run):
 
 @pytest.mark.promise("proxy-connect")
 @both_loops
-def test_a_proxy_is_asked_for_the_judged_address(run):
+def test_proxy_connect_uses_the_address_that_the_guard_checked(run):
     with ScriptedServer(SERVE * 2) as server, ScriptedServer([ReadRequest(), Tunnel()]) as proxy:
-        at = endpoint(
+        target = endpoint(
             server.port, "a.example", guard=only_loopback, proxy=Proxy("127.0.0.1", proxy.port, b"Basic eDp5")
         )
 
         async def main() -> None:
-            sender = Sender(resolver=Names(a_example=["127.0.0.1"]))
+            sender = Sender(resolver=FakeResolver(a_example=["127.0.0.1"]))
             for _ in range(2):
-                assert isinstance(await sender.send(request(at)), Response)
+                assert isinstance(await sender.send(request(target)), Response)
             await sender.close()
 
         run(main())
@@ -307,11 +307,11 @@ def test_a_proxy_is_asked_for_the_judged_address(run):
 
 
 @pytest.mark.promise("proxy-connect")
-def test_the_guard_judges_the_target_and_not_the_proxy():
+def test_guard_checks_the_target_and_not_the_proxy():
     with ScriptedServer(SERVE) as proxy:
-        at = endpoint(80, "a.example", guard=no_loopback, proxy=Proxy("127.0.0.1", proxy.port))
-        seen = asyncio.run(one(request(at), resolver=Names(a_example=["127.0.0.1"])))
-    assert seen == TransportFailure(Phase.GUARD, Fault.FORBIDDEN, False, "loopback")
+        target = endpoint(80, "a.example", guard=no_loopback, proxy=Proxy("127.0.0.1", proxy.port))
+        result = asyncio.run(send_once(request(target), resolver=FakeResolver(a_example=["127.0.0.1"])))
+    assert result == TransportFailure(Phase.GUARD, Fault.FORBIDDEN, False, "loopback")
     assert proxy.connections == 0
 
 
@@ -329,33 +329,33 @@ def test_the_guard_judges_the_target_and_not_the_proxy():
         ([Send(b"HTTP/1.1 200 OK\r\n" + b"X: y\r\n" * 5000)], Fault.MALFORMED, "head_too_large"),
         ([Send(b"HTTP/1.1 20"), Fin()], Fault.LOST, "eof"),
         ([Rst()], Fault.LOST, "ECONNRESET"),
-        ([Deaf()], Fault.TIMEOUT, "connect"),
+        ([StopReading()], Fault.TIMEOUT, "connect"),
     ],
 )
-def test_what_a_proxy_answers_is_unsent(run, steps, fault, detail):
+def test_proxy_failures_are_reported_as_unsent(run, steps, fault, detail):
     with ScriptedServer([ReadRequest(), *steps]) as proxy:
-        at = endpoint(80, "192.0.2.1", proxy=Proxy("127.0.0.1", proxy.port))
-        seen = run(one(request(at, timeouts=SHORT)))
-    assert seen == TransportFailure(Phase.PROXY, fault, False, detail)
-    assert [one.split(b"\r\n")[0] for one in proxy.requests] == [b"CONNECT 192.0.2.1:80 HTTP/1.1"]
+        target = endpoint(80, "192.0.2.1", proxy=Proxy("127.0.0.1", proxy.port))
+        result = run(send_once(request(target, timeouts=SHORT)))
+    assert result == TransportFailure(Phase.PROXY, fault, False, detail)
+    assert [raw_request.split(b"\r\n")[0] for raw_request in proxy.requests] == [b"CONNECT 192.0.2.1:80 HTTP/1.1"]
 
 
 @both_loops
 @pytest.mark.parametrize(("host", "detail"), [("127.0.0.1", "ECONNREFUSED"), ("missing.example", "EAI_NONAME")])
 def test_an_unreachable_proxy_is_our_own_fault(run, host, detail):
-    names = Names(missing_example=socket.gaierror(socket.EAI_NONAME, "x"))
-    at = endpoint(80, "192.0.2.1", proxy=Proxy(host, closed_port()))
-    seen = run(one(request(at, timeouts=SHORT), resolver=names))
-    assert seen == TransportFailure(Phase.PROXY, Fault.OURS, False, detail)
+    names = FakeResolver(missing_example=socket.gaierror(socket.EAI_NONAME, "x"))
+    target = endpoint(80, "192.0.2.1", proxy=Proxy(host, closed_port()))
+    result = run(send_once(request(target, timeouts=SHORT), resolver=names))
+    assert result == TransportFailure(Phase.PROXY, Fault.OURS, False, detail)
 
 
 @both_loops
 def test_the_next_address_is_tried_through_the_proxy(run):
     refuse = [ReadRequest(), Send(b"HTTP/1.1 502 Bad\r\n\r\n"), Fin()]
     with ScriptedServer(SERVE) as server, ScriptedServer(refuse, [ReadRequest(), Tunnel()]) as proxy:
-        at = endpoint(server.port, "a.example", guard=allow, proxy=Proxy("127.0.0.1", proxy.port))
-        seen = run(one(request(at), resolver=Names(a_example=["::1", "127.0.0.1"])))
-    assert isinstance(seen, Response)
+        target = endpoint(server.port, "a.example", guard=allow, proxy=Proxy("127.0.0.1", proxy.port))
+        result = run(send_once(request(target), resolver=FakeResolver(a_example=["::1", "127.0.0.1"])))
+    assert isinstance(result, Response)
     assert len(server.requests) == 1
     first_lines = [bytes(peer.received).split(b"\r\n")[0] for peer in proxy.peers]
     assert first_lines == [
@@ -365,8 +365,8 @@ def test_the_next_address_is_tried_through_the_proxy(run):
 
 
 @pytest.mark.promise("proxy-connect")
-def test_the_environment_names_no_proxy(monkeypatch):
+def test_proxy_environment_variables_are_ignored(monkeypatch):
     for name in ("http_proxy", "HTTP_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"):
         monkeypatch.setenv(name, f"http://127.0.0.1:{closed_port()}")
     with ScriptedServer(SERVE) as server:
-        assert isinstance(asyncio.run(one(request(endpoint(server.port)))), Response)
+        assert isinstance(asyncio.run(send_once(request(endpoint(server.port)))), Response)

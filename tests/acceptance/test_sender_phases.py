@@ -9,7 +9,6 @@ import time
 import pytest
 from tests.acceptance.scripted_server import (
     OK,
-    Deaf,
     Drip,
     Fin,
     Flood,
@@ -19,6 +18,7 @@ from tests.acceptance.scripted_server import (
     Rst,
     ScriptedServer,
     Send,
+    StopReading,
     Wait,
 )
 from tests.acceptance.sender_rig import (
@@ -32,8 +32,8 @@ from tests.acceptance.sender_rig import (
     TransportFailure,
     both_loops,
     endpoint,
-    one,
     request,
+    send_once,
 )
 
 from redrive.webhooks.sender import Sender, dial
@@ -43,11 +43,11 @@ HEAD = b"HTTP/1.1 200 OK\r\n"
 
 
 @both_loops
-def test_the_receiver_gets_exactly_the_bytes_that_were_asked(run):
+def test_receiver_gets_the_exact_request_bytes(run):
     with ScriptedServer([ReadRequest(), Send(OK)]) as server:
-        asked = request(endpoint(server.port))
-        seen = run(one(asked))
-    assert seen == Response(200, ((b"content-length", b"2"),), b"ok")
+        outgoing = request(endpoint(server.port))
+        result = run(send_once(outgoing))
+    assert result == Response(200, ((b"content-length", b"2"),), b"ok")
     assert server.requests == [
         b"POST /hook?x=1 HTTP/1.1\r\nHost: 127.0.0.1:%d\r\nAccept-Encoding: identity\r\n"
         b"Content-Type: application/json\r\nwebhook-id: dlv_1\r\nUser-Agent: redrive\r\n"
@@ -55,7 +55,7 @@ def test_the_receiver_gets_exactly_the_bytes_that_were_asked(run):
     ]
 
 
-STANDS = [
+COMPLETE_HEAD_CASES = [
     # name, steps after the request was read, status, body, truncated
     (
         "interim",
@@ -109,7 +109,7 @@ STANDS = [
         True,
     ),
     ("drip body", [Send(HEAD + b"Content-Length: 9000\r\n\r\n"), Drip(b"a" * 9000, 0.05)], 200, None, True),
-    ("silent body", [Send(HEAD + b"Content-Length: 9\r\n\r\nab"), Deaf()], 200, b"ab", True),
+    ("silent body", [Send(HEAD + b"Content-Length: 9\r\n\r\nab"), StopReading()], 200, b"ab", True),
     ("surplus", [Send(OK + OK)], 200, b"ok", False),
 ]
 
@@ -117,26 +117,28 @@ STANDS = [
 @pytest.mark.promise("outcome-on-headers", "deadlines-each", "reset-everywhere", "body-cap")
 @both_loops
 @pytest.mark.parametrize(
-    ("steps", "status", "body", "truncated"), [case[1:] for case in STANDS], ids=[case[0] for case in STANDS]
+    ("steps", "status", "body", "truncated"),
+    [case[1:] for case in COMPLETE_HEAD_CASES],
+    ids=[case[0] for case in COMPLETE_HEAD_CASES],
 )
-def test_a_whole_head_decides_whatever_becomes_of_the_body(run, steps, status, body, truncated):
+def test_complete_response_head_decides_the_result_despite_body_errors(run, steps, status, body, truncated):
     with ScriptedServer([ReadRequest(), *steps]) as server:
         started = time.monotonic()
-        seen = run(one(request(endpoint(server.port), timeouts=SHORT, max_response_body=50)))
+        result = run(send_once(request(endpoint(server.port), timeouts=SHORT, max_response_body=50)))
         assert time.monotonic() - started < SHORT.total + LATE_S
-    assert isinstance(seen, Response)
-    assert (seen.status, seen.truncated) == (status, truncated)
-    assert seen.body == body or (body is None and set(seen.body) == {97})
+    assert isinstance(result, Response)
+    assert (result.status, result.truncated) == (status, truncated)
+    assert result.body == body or (body is None and set(result.body) == {97})
     assert len(server.requests) == 1
     assert server.connections == 1
 
 
 @pytest.mark.promise("outcome-on-headers", "reset-everywhere")
 @both_loops
-def test_a_reset_in_the_body_leaves_the_head_standing(run):
+def test_reset_during_the_body_returns_a_truncated_response(run):
     # A reset may overtake the bytes before it, so it waits until the head has been parsed.
     async def main(server: ScriptedServer) -> object:
-        return await one(request(endpoint(server.port), on_head=parsed.set))
+        return await send_once(request(endpoint(server.port), on_head=parsed.set))
 
     parsed = threading.Event()
     steps = [ReadRequest(), Send(HEAD + b"Content-Length: 20\r\n\r\nhello"), Wait(parsed), Rst()]
@@ -145,7 +147,7 @@ def test_a_reset_in_the_body_leaves_the_head_standing(run):
     assert len(server.requests) == 1
 
 
-LOST = [
+MISSING_HEAD_CASES = [
     # name, steps, phase, fault, details, requests seen
     ("FIN after the request", [ReadRequest(), Fin()], Phase.SEND, Fault.LOST, {"eof", "ECONNRESET"}, 1),
     ("RST after the request", [ReadRequest(), Rst()], Phase.SEND, Fault.LOST, {"ECONNRESET"}, 1),
@@ -160,8 +162,8 @@ LOST = [
     ),
     ("FIN mid-head", [ReadRequest(), Send(HEAD + b"X: y"), Fin()], Phase.HEAD, Fault.LOST, {"eof"}, 1),
     ("FIN mid-status", [ReadRequest(), Send(b"HTT"), Fin()], Phase.HEAD, Fault.LOST, {"eof"}, 1),
-    ("never answers", [ReadRequest(), Deaf()], Phase.SEND, Fault.TIMEOUT, {"first_byte"}, 1),
-    ("stops mid-head", [ReadRequest(), Send(HEAD), Deaf()], Phase.HEAD, Fault.TIMEOUT, {"total"}, 1),
+    ("never answers", [ReadRequest(), StopReading()], Phase.SEND, Fault.TIMEOUT, {"first_byte"}, 1),
+    ("stops mid-head", [ReadRequest(), Send(HEAD), StopReading()], Phase.HEAD, Fault.TIMEOUT, {"total"}, 1),
     (
         "drips its head",
         [ReadRequest(), Drip(HEAD + b"X" * 500, 0.05)],
@@ -172,7 +174,7 @@ LOST = [
     ),
     (
         "interim for ever",
-        [ReadRequest(), Send(b"HTTP/1.1 102 P\r\n\r\n"), Deaf()],
+        [ReadRequest(), Send(b"HTTP/1.1 102 P\r\n\r\n"), StopReading()],
         Phase.SEND,
         Fault.TIMEOUT,
         {"total"},
@@ -212,57 +214,57 @@ LOST = [
 @both_loops
 @pytest.mark.parametrize(
     ("steps", "phase", "fault", "details", "count"),
-    [case[1:] for case in LOST],
-    ids=[case[0] for case in LOST],
+    [case[1:] for case in MISSING_HEAD_CASES],
+    ids=[case[0] for case in MISSING_HEAD_CASES],
 )
-def test_without_a_head_a_written_request_is_unknown(run, steps, phase, fault, details, count):
+def test_sent_request_without_a_response_head_is_unknown(run, steps, phase, fault, details, count):
     with ScriptedServer(steps) as server:
         started = time.monotonic()
-        seen = run(one(request(endpoint(server.port), timeouts=SHORT)))
-        took = time.monotonic() - started
-    assert isinstance(seen, TransportFailure)
-    assert (seen.phase, seen.fault, seen.sent) == (phase, fault, True)
-    assert details is None or seen.detail in details
+        result = run(send_once(request(endpoint(server.port), timeouts=SHORT)))
+        elapsed_s = time.monotonic() - started
+    assert isinstance(result, TransportFailure)
+    assert (result.phase, result.fault, result.sent) == (phase, fault, True)
+    assert details is None or result.detail in details
     assert len(server.requests) == count
     assert server.connections == 1
     if fault is Fault.TIMEOUT:
-        due = SHORT.total if seen.detail == "total" else SHORT.first_byte
-        assert due <= took + 0.01
-        assert took < due + LATE_S
+        timeout_s = SHORT.total if result.detail == "total" else SHORT.first_byte
+        assert timeout_s <= elapsed_s + 0.01
+        assert elapsed_s < timeout_s + LATE_S
 
 
 @pytest.mark.promise("unknown-after-write", "deadlines-each")
 @both_loops
 def test_a_receiver_that_never_reads_ends_by_the_deadline(run):
-    deaf = Deaf()
+    deaf = StopReading()
     with ScriptedServer([deaf]) as server:
         started = time.monotonic()
-        asked = request(endpoint(server.port), b"x" * 16_000_000, timeouts=Timeouts(first_byte=5.0, total=0.3))
-        seen = run(one(asked))
+        outgoing = request(endpoint(server.port), b"x" * 16_000_000, timeouts=Timeouts(first_byte=5.0, total=0.3))
+        result = run(send_once(outgoing))
         assert time.monotonic() - started < 0.3 + LATE_S
-    assert seen == TransportFailure(Phase.SEND, Fault.TIMEOUT, True, "total")
+    assert result == TransportFailure(Phase.SEND, Fault.TIMEOUT, True, "total")
 
 
 @both_loops
-def test_a_receiver_that_stops_reading_midway_and_answers_has_answered(run):
-    answer = b"HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\n\r\n"
-    with ScriptedServer([ReadBytes(1000), Send(answer), Deaf()]) as server:
-        seen = run(one(request(endpoint(server.port), b"x" * 16_000_000)))
-    assert seen == Response(413, ((b"content-length", b"0"),))
+def test_early_response_during_upload_is_returned(run):
+    raw_response = b"HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\n\r\n"
+    with ScriptedServer([ReadBytes(1000), Send(raw_response), StopReading()]) as server:
+        result = run(send_once(request(endpoint(server.port), b"x" * 16_000_000)))
+    assert result == Response(413, ((b"content-length", b"0"),))
     assert server.connections == 1
 
 
 @pytest.mark.promise("unsent-exact", "one-attempt-one-request", "reset-everywhere")
 @both_loops
 @pytest.mark.parametrize("steps", [[Fin()], [Rst()], [ReadBytes(10), Fin()], [ReadBytes(10), Rst()]])
-def test_an_end_around_the_write_is_told_apart_by_whether_it_was_called(run, steps):
+def test_disconnect_is_reported_as_sent_only_if_the_write_began(run, steps):
     calls: list[str] = []
     with ScriptedServer(steps) as server:
-        seen = run(one(request(endpoint(server.port), b"x" * 500_000, on_send=lambda: calls.append("send"))))
-    assert isinstance(seen, TransportFailure)
-    assert seen.fault is Fault.LOST
-    assert seen.sent == bool(calls)
-    assert seen.phase is (Phase.SEND if calls else Phase.CONNECT)
+        result = run(send_once(request(endpoint(server.port), b"x" * 500_000, on_send=lambda: calls.append("send"))))
+    assert isinstance(result, TransportFailure)
+    assert result.fault is Fault.LOST
+    assert result.sent == bool(calls)
+    assert result.phase is (Phase.SEND if calls else Phase.CONNECT)
     assert server.connections == 1
 
 
@@ -271,8 +273,8 @@ def test_a_peer_that_speaks_before_the_request_is_never_written_to():
 
     async def main(server: ScriptedServer) -> object:
         # The banner is in the kernel before the sender looks: its connection is held back until then.
-        asked = request(endpoint(server.port), on_send=lambda: calls.append("send"))
-        real = dial.Dialler._secure
+        outgoing = request(endpoint(server.port), on_send=lambda: calls.append("send"))
+        real = dial.Dialler._start_transport
 
         async def slow(self, *args):  # type: ignore[no-untyped-def]
             connection: SenderConnection = await real(self, *args)
@@ -280,16 +282,16 @@ def test_a_peer_that_speaks_before_the_request_is_never_written_to():
                 await asyncio.sleep(0)
             return connection
 
-        dial.Dialler._secure = slow  # type: ignore[method-assign]
+        dial.Dialler._start_transport = slow  # type: ignore[method-assign]
         try:
-            return await one(asked)
+            return await send_once(outgoing)
         finally:
-            dial.Dialler._secure = real  # type: ignore[method-assign]
+            dial.Dialler._start_transport = real  # type: ignore[method-assign]
 
     calls: list[str] = []
     with ScriptedServer([Send(banner)]) as server:
-        seen = asyncio.run(main(server))
-    assert seen == TransportFailure(Phase.CONNECT, Fault.MALFORMED, False, "unsolicited")
+        result = asyncio.run(main(server))
+    assert result == TransportFailure(Phase.CONNECT, Fault.MALFORMED, False, "unsolicited")
     assert calls == []
     assert server.requests == []
 
@@ -307,16 +309,16 @@ def test_a_hook_that_refuses_at_the_last_moment_sends_nothing_and_frees_the_slot
         try:
             with pytest.raises(Refused):
                 await sender.send(request(endpoint(port), b"never", on_send=refuse))
-            taken = sender.connections
-            return await sender.send(request(endpoint(port), b"second")), taken
+            open_connections = sender.connections
+            return await sender.send(request(endpoint(port), b"second")), open_connections
         finally:
             await sender.close()
 
     # The first connection waits for a request that never comes: it ends when the sender closes it.
     with ScriptedServer([ReadRequest()], [ReadRequest(), Send(OK)]) as server:
-        seen, taken = run(main(server.port))
-    assert isinstance(seen, Response)
-    assert taken == 0
+        result, open_connections = run(main(server.port))
+    assert isinstance(result, Response)
+    assert open_connections == 0
     assert [sent.rpartition(b"\r\n\r\n")[2] for sent in server.requests] == [b"second"]
 
 
@@ -325,11 +327,11 @@ def test_a_hook_that_refuses_at_the_last_moment_sends_nothing_and_frees_the_slot
 def test_the_hooks_come_in_order_and_once(run):
     calls: list[str] = []
     with ScriptedServer([ReadRequest(), Send(b"HTTP/1.1 100 C\r\n\r\n"), Send(OK), ReadRequest(), Send(OK)]) as server:
-        asked = request(
+        outgoing = request(
             endpoint(server.port),
             on_send=lambda: calls.append("send"),
             on_head=lambda: calls.append("head"),
         )
-        run(one(asked))
+        run(send_once(outgoing))
     assert calls == ["send", "head"]
     assert len(server.requests) == 1

@@ -8,13 +8,13 @@ import threading
 import pytest
 from tests.acceptance.scripted_server import (
     OK,
-    Deaf,
     Fin,
     HalfClose,
     ReadRequest,
     Rst,
     ScriptedServer,
     Send,
+    StopReading,
     Wait,
 )
 from tests.acceptance.sender_rig import (
@@ -43,14 +43,14 @@ def test_one_connection_serves_many_requests(run):
     async def main() -> None:
         sender = Sender()
         for number in range(5):
-            seen = await sender.send(request(endpoint(server.port), b"%d" % number))
-            assert isinstance(seen, Response)
+            result = await sender.send(request(endpoint(server.port), b"%d" % number))
+            assert isinstance(result, Response)
         await sender.close()
 
     with ScriptedServer(SERVE * 5) as server:
         run(main())
     assert server.connections == 1
-    assert [one[-1:] for one in server.requests] == [b"0", b"1", b"2", b"3", b"4"]
+    assert [raw_request[-1:] for raw_request in server.requests] == [b"0", b"1", b"2", b"3", b"4"]
 
 
 @pytest.mark.promise("stale-connection-replaced", "sender-on-either-loop", "reset-everywhere")
@@ -93,20 +93,20 @@ def test_a_connection_that_ended_while_idle_is_replaced_within_the_attempt(run, 
     )
     with ScriptedServer(first_script, SERVE) as server:
         run(main())
-    assert [one.rpartition(b"\r\n")[2] for one in server.requests] == [b"first", b"second"]
+    assert [raw_request.rpartition(b"\r\n")[2] for raw_request in server.requests] == [b"first", b"second"]
     assert server.connections == 2
 
 
 @pytest.mark.promise("one-attempt-one-request", "stale-connection-replaced", "reset-everywhere")
 @both_loops
 @pytest.mark.parametrize("end", [Fin(), Rst()])
-def test_o63_an_end_that_races_with_the_write_is_unknown_and_not_sent_again(run, end):
+def test_o63_disconnect_racing_with_the_write_is_unknown_and_not_resent(run, end):
     async def main() -> None:
         sender = Sender()
         assert isinstance(await sender.send(request(endpoint(server.port))), Response)
-        seen = await sender.send(request(endpoint(server.port)))
-        assert isinstance(seen, TransportFailure)
-        assert (seen.phase, seen.fault, seen.sent) == (Phase.SEND, Fault.LOST, True)
+        result = await sender.send(request(endpoint(server.port)))
+        assert isinstance(result, TransportFailure)
+        assert (result.phase, result.fault, result.sent) == (Phase.SEND, Fault.LOST, True)
         assert sender.connections == 0
         await sender.close()
 
@@ -119,20 +119,20 @@ def test_o63_an_end_that_races_with_the_write_is_unknown_and_not_sent_again(run,
 @pytest.mark.promise("closers-remembered")
 @both_loops
 @pytest.mark.parametrize("end", [Fin(), Rst()])
-@pytest.mark.parametrize("at_once", [1, 8])
+@pytest.mark.parametrize("concurrency", [1, 8])
 @pytest.mark.full_except("1-end0-asyncio")
-def test_a_receiver_that_closes_after_each_answer_loses_one_request_at_most(run, end, at_once):
+def test_receiver_that_closes_after_each_response_loses_at_most_one_request(run, end, concurrency):
     async def main() -> int:
         sender = Sender()
         lost = 0
 
-        async def some() -> None:
+        async def send_requests() -> None:
             nonlocal lost
-            for _ in range(200 // at_once):
-                seen = await sender.send(request(endpoint(server.port)))
-                lost += isinstance(seen, TransportFailure)
+            for _ in range(200 // concurrency):
+                result = await sender.send(request(endpoint(server.port)))
+                lost += isinstance(result, TransportFailure)
 
-        await asyncio.gather(*[some() for _ in range(at_once)])
+        await asyncio.gather(*[send_requests() for _ in range(concurrency)])
         await sender.close()
         return lost
 
@@ -143,13 +143,13 @@ def test_a_receiver_that_closes_after_each_answer_loses_one_request_at_most(run,
 
 @pytest.mark.promise("pool-per-destination")
 @both_loops
-def test_many_first_requests_open_no_more_connections_than_stay(run):
+def test_initial_burst_opens_no_more_connections_than_the_pool_keeps(run):
     """Which each cost a handshake, when a receiver is met first."""
 
     async def main() -> None:
         sender = Sender(max_per_endpoint=4)
-        seen = await asyncio.gather(*[sender.send(request(endpoint(server.port))) for _ in range(60)])
-        assert all(isinstance(one, Response) for one in seen)
+        results = await asyncio.gather(*[sender.send(request(endpoint(server.port))) for _ in range(60)])
+        assert all(isinstance(result, Response) for result in results)
         await sender.close()
 
     with ScriptedServer(SERVE * 60) as server:
@@ -165,18 +165,18 @@ def test_a_first_connection_that_falls_silent_does_not_keep_the_others_waiting()
     async def main() -> list[bool]:
         sender = Sender(max_per_endpoint=2)
         first = asyncio.create_task(sender.send(request(endpoint(server.port))))
-        others = [asyncio.create_task(sender.send(request(endpoint(server.port)))) for _ in range(9)]
+        other_sends = [asyncio.create_task(sender.send(request(endpoint(server.port)))) for _ in range(9)]
         await first
         answered.set()
-        done, silent = await asyncio.wait(others, timeout=5)
+        done, silent = await asyncio.wait(other_sends, timeout=5)
         assert len(silent) == 1, "the one that the silent connection has taken"
         await sender.close()
         await asyncio.wait(silent)
-        return [isinstance(one.result(), Response) for one in done]
+        return [isinstance(task.result(), Response) for task in done]
 
     answered = threading.Event()
     with ScriptedServer(
-        [*SERVE, ReadRequest(), Deaf()], [ReadRequest(), Wait(answered), Send(OK), *SERVE * 9]
+        [*SERVE, ReadRequest(), StopReading()], [ReadRequest(), Wait(answered), Send(OK), *SERVE * 9]
     ) as server:
         assert asyncio.run(main()) == [True] * 8
 
@@ -206,7 +206,7 @@ def test_a_receiver_that_closed_once_is_trusted_again_when_a_connection_stays_op
 @pytest.mark.promise("stale-connection-replaced")
 @both_loops
 @pytest.mark.parametrize(
-    "answer",
+    "raw_response",
     [
         b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok",
         b"HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nok",
@@ -216,16 +216,16 @@ def test_a_receiver_that_closed_once_is_trusted_again_when_a_connection_stays_op
         b"HTTP/1.1 200 OK\r\nContent-Length: 70\r\n\r\n" + b"a" * 70,  # over the cap
     ],
 )
-def test_what_must_not_be_reused_is_not(run, answer):
+def test_non_reusable_connections_are_closed(run, raw_response):
     async def main() -> None:
         sender = Sender()
         for _ in range(2):
-            seen = await sender.send(request(endpoint(server.port), max_response_body=50))
-            assert isinstance(seen, Response)
+            result = await sender.send(request(endpoint(server.port), max_response_body=50))
+            assert isinstance(result, Response)
             assert sender.connections == 0
         await sender.close()
 
-    with ScriptedServer([ReadRequest(), Send(answer)]) as server:
+    with ScriptedServer([ReadRequest(), Send(raw_response)]) as server:
         run(main())
     assert server.connections == 2
     assert len(server.requests) == 2
@@ -243,7 +243,7 @@ def test_fresh_never_uses_nor_leaves_an_idle_connection(run):
     with ScriptedServer(SERVE * 2) as server:
         run(main())
     assert server.connections == 3
-    assert [b"Connection: close\r\n" in one for one in server.requests].count(True) == 2
+    assert [b"Connection: close\r\n" in raw_request for raw_request in server.requests].count(True) == 2
 
 
 @pytest.mark.promise("pool-per-destination")
@@ -268,7 +268,7 @@ def test_an_idle_connection_is_closed_in_time(run):
 
 
 @both_loops
-def test_a_connection_has_an_age(run):
+def test_connection_past_max_age_is_not_reused(run):
     async def main() -> None:
         sender = Sender(max_age_s=0.0)
         for _ in range(2):
@@ -281,13 +281,13 @@ def test_a_connection_has_an_age(run):
 
 
 @both_loops
-def test_the_warmest_connection_goes_first(run):
+def test_most_recently_used_connection_is_reused_first(run):
     async def main() -> None:
         sender = Sender()
-        at = endpoint(server.port)
-        await asyncio.gather(*[sender.send(request(at)) for _ in range(3)])
+        target = endpoint(server.port)
+        await asyncio.gather(*[sender.send(request(target)) for _ in range(3)])
         for _ in range(6):
-            await sender.send(request(at))
+            await sender.send(request(target))
         await sender.close()
 
     with ScriptedServer(SERVE * 9) as server:
@@ -297,7 +297,7 @@ def test_the_warmest_connection_goes_first(run):
 
 @pytest.mark.promise("pool-per-destination")
 @both_loops
-def test_different_terms_share_no_connection(run):
+def test_endpoints_with_different_guards_share_no_connection(run):
     async def main() -> None:
         sender = Sender()
         for guard in (lambda address: None, lambda address: None):
@@ -312,25 +312,25 @@ def test_different_terms_share_no_connection(run):
 @pytest.mark.promise("pool-per-destination")
 @both_loops
 @pytest.mark.full_except("asyncio")
-def test_the_bounds_hold_and_waiting_counts_in_the_total(run):
+def test_pool_limits_hold_and_waiting_counts_toward_the_total_timeout(run):
     async def main() -> None:
         sender = Sender(max_per_endpoint=2, max_connections=2)
-        long = Timeouts(first_byte=5.0, total=5.0)
-        at = endpoint(server.port)
-        busy = [asyncio.create_task(sender.send(request(at, timeouts=long))) for _ in range(2)]
+        long_timeouts = Timeouts(first_byte=5.0, total=5.0)
+        target = endpoint(server.port)
+        busy = [asyncio.create_task(sender.send(request(target, timeouts=long_timeouts))) for _ in range(2)]
         for _ in range(1000):
             if len(server.requests) == 2:
                 break
             await asyncio.sleep(0.005)
-        seen = await sender.send(request(at, timeouts=SHORT))
-        assert seen == TransportFailure(Phase.CONNECT, Fault.TIMEOUT, False, "pool")
-        other = await sender.send(request(endpoint(server.port, "localhost"), timeouts=SHORT))
-        assert other == TransportFailure(Phase.CONNECT, Fault.TIMEOUT, False, "pool")
+        result = await sender.send(request(target, timeouts=SHORT))
+        assert result == TransportFailure(Phase.CONNECT, Fault.TIMEOUT, False, "pool")
+        other_host_result = await sender.send(request(endpoint(server.port, "localhost"), timeouts=SHORT))
+        assert other_host_result == TransportFailure(Phase.CONNECT, Fault.TIMEOUT, False, "pool")
         assert sender.connections == 2
-        waiting = asyncio.create_task(sender.send(request(at, b"late", timeouts=long)))
+        waiting = asyncio.create_task(sender.send(request(target, b"late", timeouts=long_timeouts)))
         await asyncio.sleep(0)
         release.set()
-        assert all(isinstance(one, Response) for one in await asyncio.gather(*busy, waiting))
+        assert all(isinstance(response, Response) for response in await asyncio.gather(*busy, waiting))
         await sender.close()
 
     release = threading.Event()
@@ -341,17 +341,17 @@ def test_the_bounds_hold_and_waiting_counts_in_the_total(run):
 
 
 @both_loops
-def test_an_idle_connection_gives_way_to_another_endpoint(run):
+def test_idle_connection_is_evicted_for_another_endpoint(run):
     async def main() -> None:
         sender = Sender(max_connections=1)
-        for port in (one.port, two.port, one.port):
+        for port in (first_server.port, second_server.port, first_server.port):
             assert isinstance(await sender.send(request(endpoint(port), timeouts=SHORT)), Response)
             assert sender.connections == 1
         await sender.close()
 
-    with ScriptedServer(SERVE) as one, ScriptedServer(SERVE) as two:
+    with ScriptedServer(SERVE) as first_server, ScriptedServer(SERVE) as second_server:
         run(main())
-    assert (one.connections, two.connections) == (2, 1)
+    assert (first_server.connections, second_server.connections) == (2, 1)
 
 
 @pytest.mark.promise("pool-per-destination")
@@ -362,25 +362,25 @@ def test_a_busy_endpoint_does_not_starve_another(run):
         served = asyncio.Event()
         rounds = 0
 
-        async def crowd() -> None:
+        async def flood() -> None:
             nonlocal rounds
             while not served.is_set() and rounds < 10_000:
                 rounds += 1
-                assert isinstance(await sender.send(request(endpoint(one.port, guard=allow))), Response)
+                assert isinstance(await sender.send(request(endpoint(busy_server.port, guard=allow))), Response)
 
-        async def guest() -> None:
-            assert isinstance(await sender.send(request(endpoint(two.port))), Response)
+        async def send_once() -> None:
+            assert isinstance(await sender.send(request(endpoint(quiet_server.port))), Response)
             served.set()
 
-        tasks = [asyncio.create_task(crowd()) for _ in range(20)]
+        tasks = [asyncio.create_task(flood()) for _ in range(20)]
         await asyncio.sleep(0)
-        await asyncio.gather(asyncio.create_task(guest()), *tasks)
+        await asyncio.gather(asyncio.create_task(send_once()), *tasks)
         assert rounds < 10_000  # first come, first served by connection would never reach the guest
         await sender.close()
 
-    with ScriptedServer(SERVE * 10_020) as one, ScriptedServer(SERVE) as two:
+    with ScriptedServer(SERVE * 10_020) as busy_server, ScriptedServer(SERVE) as quiet_server:
         run(main())
-    assert len(two.requests) == 1
+    assert len(quiet_server.requests) == 1
 
 
 @pytest.mark.promise("cancelled-sends-free-slots")
@@ -409,33 +409,33 @@ def test_cancelling_closes_the_connection_and_frees_the_slot(run):
 @pytest.mark.promise("cancelled-sends-free-slots")
 @both_loops
 @pytest.mark.full_except("asyncio")
-def test_o64_ten_thousand_cancelled_sends_leave_every_slot(run):
+def test_o64_ten_thousand_cancelled_sends_leak_no_slot(run):
     async def main() -> None:
         sender = Sender(max_connections=20, max_per_endpoint=10)
         before = open_files()
-        at = [endpoint(server.port), endpoint(server.port, "localhost"), endpoint(server.port, "127.1")]
+        endpoints = [endpoint(server.port), endpoint(server.port, "localhost"), endpoint(server.port, "127.1")]
         for wave in range(10):
-            tasks = [asyncio.create_task(sender.send(request(at[n % 3]))) for n in range(1_000)]
+            tasks = [asyncio.create_task(sender.send(request(endpoints[n % 3]))) for n in range(1_000)]
             for _ in range(wave * 3):  # cancelled in the queue, in the dial, in the exchange
                 await asyncio.sleep(0.001)
             for task in tasks if wave % 2 else reversed(tasks):
                 task.cancel()
-            ended = await asyncio.gather(*tasks, return_exceptions=True)
-            assert [one for one in ended if not isinstance(one, asyncio.CancelledError)] == []
+            results = await asyncio.gather(*tasks, return_exceptions=True)
+            assert [result for result in results if not isinstance(result, asyncio.CancelledError)] == []
             assert sender.connections == 0
         pools = sender._pools
         assert pools is not None
         assert not pools._pools
         assert not pools._waiting
-        slots = [pools.take(pools.pool(at[n % 3]), fresh=True) for n in range(20)]
+        slots = [pools.take(pools.pool(endpoints[n % 3]), fresh=True) for n in range(20)]
         assert slots == [SLOT] * 20
         for n in range(20):
-            pools.free(pools.pool(at[n % 3]))
+            pools.free(pools.pool(endpoints[n % 3]))
         await sender.close()
         await asyncio.sleep(0)
         assert open_files() <= before + server.connections + 8
 
-    with ScriptedServer([Deaf()]) as server:
+    with ScriptedServer([StopReading()]) as server:
         run(main())
 
 
@@ -449,10 +449,10 @@ def test_a_closed_sender_sends_nothing(run):
                 break
             await asyncio.sleep(0.005)
         await sender.close()
-        for seen in await asyncio.gather(*tasks):
-            assert seen == TransportFailure(Phase.SEND, Fault.LOST, True, "shutdown")
-        seen = await sender.send(request(endpoint(server.port)))
-        assert seen == TransportFailure(Phase.CONNECT, Fault.OURS, False, "closed")
+        for result in await asyncio.gather(*tasks):
+            assert result == TransportFailure(Phase.SEND, Fault.LOST, True, "shutdown")
+        result = await sender.send(request(endpoint(server.port)))
+        assert result == TransportFailure(Phase.CONNECT, Fault.OURS, False, "closed")
         assert sender.connections == 0
 
     with ScriptedServer([ReadRequest()]) as server:
@@ -461,7 +461,7 @@ def test_a_closed_sender_sends_nothing(run):
 
 
 @both_loops
-def test_closing_ends_those_who_wait_for_a_slot(run):
+def test_close_fails_requests_waiting_for_a_slot(run):
     async def main() -> None:
         sender = Sender(max_connections=1)
         busy = asyncio.create_task(sender.send(request(endpoint(server.port))))

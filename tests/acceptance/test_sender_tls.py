@@ -21,20 +21,20 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from tests.acceptance.cli_rig import ok
 from tests.acceptance.scripted_server import (
     OK,
-    Deaf,
     Fin,
     ReadRequest,
     Rst,
     ScriptedServer,
     Send,
+    StopReading,
     Tunnel,
     Wait,
 )
 from tests.acceptance.sender_rig import (
     LATE_S,
     SHORT,
+    FakeResolver,
     Fault,
-    Names,
     Phase,
     Proxy,
     Response,
@@ -44,9 +44,9 @@ from tests.acceptance.sender_rig import (
     TransportFailure,
     both_loops,
     endpoint,
-    one,
     open_files,
     request,
+    send_once,
 )
 from tests.services.needs import required
 from tests.wording import mentions
@@ -56,7 +56,7 @@ DAY = datetime.timedelta(days=1)
 
 
 @dataclass
-class Pair:
+class KeyPair:
     """A certificate with its key, as files."""
 
     cert: x509.Certificate
@@ -71,7 +71,7 @@ class Authority:
         self.own = self._issue(name, [], None, ca=True)
         self.file = self.own.cert_file
 
-    def issue(self, name: str, *, host: str, expired: bool = False) -> Pair:
+    def issue(self, name: str, *, host: str, expired: bool = False) -> KeyPair:
         try:
             names: list[x509.GeneralName] = [x509.IPAddress(ipaddress.ip_address(host))]
         except ValueError:
@@ -82,11 +82,11 @@ class Authority:
         self,
         name: str,
         names: list[x509.GeneralName],
-        issuer: Pair | None,
+        issuer: KeyPair | None,
         *,
         ca: bool = False,
         expired: bool = False,
-    ) -> Pair:
+    ) -> KeyPair:
         key = ec.generate_private_key(ec.SECP256R1())
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
         now = datetime.datetime.now(datetime.UTC)
@@ -119,7 +119,7 @@ class Authority:
                 serialization.NoEncryption(),
             )
         )
-        return Pair(cert, key, str(cert_file), str(key_file))
+        return KeyPair(cert, key, str(cert_file), str(key_file))
 
 
 class Keys:
@@ -141,7 +141,7 @@ def keys(tmp_path_factory):
     return Keys(tmp_path_factory.mktemp("keys"))
 
 
-def serving(pair: Pair, *, clients: str | None = None, tls12: bool = False) -> ssl.SSLContext:
+def server_context(pair: KeyPair, *, clients: str | None = None, tls12: bool = False) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(pair.cert_file, pair.key_file)
     context.set_alpn_protocols(["h2", "http/1.1"])
@@ -156,23 +156,23 @@ def serving(pair: Pair, *, clients: str | None = None, tls12: bool = False) -> s
 NAMES = {"a_example": ["127.0.0.1"]}
 
 
-def secure(port: int, host: str = "a.example", **terms):  # type: ignore[no-untyped-def]
-    return endpoint(port, host, scheme="https", **terms)
+def https_endpoint(port: int, host: str = "a.example", **options):  # type: ignore[no-untyped-def]
+    return endpoint(port, host, scheme="https", **options)
 
 
 @pytest.mark.promise("tls-own-ca")
 @both_loops
 @pytest.mark.parametrize("tls12", [True, False])
-def test_a_known_authority_and_the_right_name_are_believed(run, keys, tls12):
+def test_certificate_from_a_trusted_ca_with_the_right_name_is_accepted(run, keys, tls12):
     async def main() -> None:
-        sender = Sender(resolver=Names(**NAMES))
+        sender = Sender(resolver=FakeResolver(**NAMES))
         for number in range(5):
-            at = secure(server.port, tls=Tls(ca_file=keys.ca.file))
-            seen = await sender.send(request(at, b"%d" % number))
-            assert seen == Response(200, ((b"content-length", b"2"),), b"ok")
+            target = https_endpoint(server.port, tls=Tls(ca_file=keys.ca.file))
+            result = await sender.send(request(target, b"%d" % number))
+            assert result == Response(200, ((b"content-length", b"2"),), b"ok")
         await sender.close()
 
-    with ScriptedServer(SERVE * 5, tls=serving(keys.good, tls12=tls12)) as server:
+    with ScriptedServer(SERVE * 5, tls=server_context(keys.good, tls12=tls12)) as server:
         run(main())
         sock = server.peers[0].sock
     assert isinstance(sock, ssl.SSLSocket)
@@ -181,9 +181,9 @@ def test_a_known_authority_and_the_right_name_are_believed(run, keys, tls12):
 
 
 def test_sni_and_alpn_are_sent(keys):
-    asked: list[str | None] = []
-    context = serving(keys.good)
-    context.sni_callback = lambda sock, name, ctx: asked.append(name)
+    server_names: list[str | None] = []
+    context = server_context(keys.good)
+    context.sni_callback = lambda sock, name, ctx: server_names.append(name)
     alpn: list[str | None] = []
 
     class Alpn(ReadRequest):
@@ -192,22 +192,22 @@ def test_sni_and_alpn_are_sent(keys):
             super().run(peer)
 
     with ScriptedServer([Alpn(), Send(OK)], tls=context) as server:
-        at = secure(server.port, tls=Tls(ca_file=keys.ca.file))
-        assert isinstance(asyncio.run(one(request(at), resolver=Names(**NAMES))), Response)
-    assert asked == ["a.example"]
+        target = https_endpoint(server.port, tls=Tls(ca_file=keys.ca.file))
+        assert isinstance(asyncio.run(send_once(request(target), resolver=FakeResolver(**NAMES))), Response)
+    assert server_names == ["a.example"]
     assert alpn == ["http/1.1"]
 
 
 @pytest.mark.promise("tls-own-ca")
 @both_loops
 def test_a_literal_address_is_verified_as_an_address(run, keys):
-    with ScriptedServer(SERVE, tls=serving(keys.by_ip)) as server:
-        at = secure(server.port, "127.0.0.1", tls=Tls(ca_file=keys.ca.file))
-        assert isinstance(run(one(request(at))), Response)
-    with ScriptedServer(SERVE, tls=serving(keys.good)) as server:
-        at = secure(server.port, "127.0.0.1", tls=Tls(ca_file=keys.ca.file))
-        seen = run(one(request(at)))
-    assert seen == TransportFailure(Phase.TLS, Fault.CERTIFICATE, False, "address_mismatch")
+    with ScriptedServer(SERVE, tls=server_context(keys.by_ip)) as server:
+        target = https_endpoint(server.port, "127.0.0.1", tls=Tls(ca_file=keys.ca.file))
+        assert isinstance(run(send_once(request(target))), Response)
+    with ScriptedServer(SERVE, tls=server_context(keys.good)) as server:
+        target = https_endpoint(server.port, "127.0.0.1", tls=Tls(ca_file=keys.ca.file))
+        result = run(send_once(request(target)))
+    assert result == TransportFailure(Phase.TLS, Fault.CERTIFICATE, False, "address_mismatch")
     assert server.requests == []
 
 
@@ -222,63 +222,65 @@ def test_a_literal_address_is_verified_as_an_address(run, keys):
         ("good", None, {"unknown_issuer"}),
     ],
 )
-def test_a_certificate_that_cannot_be_believed_gets_nothing(run, keys, pair, authority, details):
+def test_nothing_is_sent_to_a_server_with_an_untrusted_certificate(run, keys, pair, authority, details):
     ca_file = None if authority is None else getattr(keys, authority).file
-    with ScriptedServer(SERVE, tls=serving(getattr(keys, pair))) as server:
-        at = secure(server.port, tls=Tls(ca_file=ca_file))
-        seen = run(one(request(at), resolver=Names(**NAMES)))
-    assert isinstance(seen, TransportFailure)
-    assert (seen.phase, seen.fault, seen.sent) == (Phase.TLS, Fault.CERTIFICATE, False)
-    assert seen.detail in details
+    with ScriptedServer(SERVE, tls=server_context(getattr(keys, pair))) as server:
+        target = https_endpoint(server.port, tls=Tls(ca_file=ca_file))
+        result = run(send_once(request(target), resolver=FakeResolver(**NAMES)))
+    assert isinstance(result, TransportFailure)
+    assert (result.phase, result.fault, result.sent) == (Phase.TLS, Fault.CERTIFICATE, False)
+    assert result.detail in details
     assert server.requests == []
 
 
 @pytest.mark.promise("tls-own-ca")
 @both_loops
 @pytest.mark.parametrize("tls12", [True, False])
-def test_a_client_certificate_is_shown(run, keys, tls12):
-    with ScriptedServer(SERVE, tls=serving(keys.good, clients=keys.ca.file, tls12=tls12)) as server:
+def test_client_certificate_is_presented(run, keys, tls12):
+    with ScriptedServer(SERVE, tls=server_context(keys.good, clients=keys.ca.file, tls12=tls12)) as server:
         tls = Tls(keys.ca.file, keys.client.cert_file, keys.client.key_file)
-        seen = run(one(request(secure(server.port, tls=tls)), resolver=Names(**NAMES)))
-    assert isinstance(seen, Response)
+        result = run(send_once(request(https_endpoint(server.port, tls=tls)), resolver=FakeResolver(**NAMES)))
+    assert isinstance(result, Response)
     assert len(server.requests) == 1
 
 
 @both_loops
 @pytest.mark.parametrize("pair", [None, "stranger"])
 @pytest.mark.parametrize("tls12", [True, False])
-def test_a_client_certificate_that_is_not_accepted_is_named(run, keys, pair, tls12):
-    shown = getattr(keys, pair) if pair else None
-    tls = Tls(keys.ca.file, shown and shown.cert_file, shown and shown.key_file)
+def test_rejected_client_certificate_is_reported(run, keys, pair, tls12):
+    client_pair = getattr(keys, pair) if pair else None
+    tls = Tls(keys.ca.file, client_pair and client_pair.cert_file, client_pair and client_pair.key_file)
     calls: list[str] = []
-    with ScriptedServer(SERVE, tls=serving(keys.good, clients=keys.ca.file, tls12=tls12)) as server:
-        asked = request(secure(server.port, tls=tls), on_send=lambda: calls.append("x"))
-        seen = run(one(asked, resolver=Names(**NAMES)))
-    assert isinstance(seen, TransportFailure)
-    assert seen.sent == bool(calls)
-    assert seen.phase is (Phase.SEND if calls else Phase.TLS)
+    with ScriptedServer(SERVE, tls=server_context(keys.good, clients=keys.ca.file, tls12=tls12)) as server:
+        outgoing = request(https_endpoint(server.port, tls=tls), on_send=lambda: calls.append("x"))
+        result = run(send_once(outgoing, resolver=FakeResolver(**NAMES)))
+    assert isinstance(result, TransportFailure)
+    assert result.sent == bool(calls)
+    assert result.phase is (Phase.SEND if calls else Phase.TLS)
     if tls12:  # refused within the handshake
         assert not calls
-        assert seen.fault in (Fault.CERTIFICATE, Fault.REFUSED), seen
+        assert result.fault in (Fault.CERTIFICATE, Fault.REFUSED), result
     else:
         # TLS 1.3 lets a client write before the server has looked; the server then closes with the request
         # unread, and its reset may overtake its alert, also before the request is on its way.
-        lost = seen.fault is Fault.LOST and (seen.detail == "ECONNRESET" or (not calls and seen.detail == "closed"))
-        assert seen.fault is Fault.CERTIFICATE or lost, seen
+        lost = result.fault is Fault.LOST and (
+            result.detail == "ECONNRESET" or (not calls and result.detail == "closed")
+        )
+        assert result.fault is Fault.CERTIFICATE or lost, result
     assert server.requests == []
 
 
 @pytest.mark.promise("deadlines-each")
 @both_loops
-def test_a_handshake_without_an_answer_times_out(run, keys):
+def test_unanswered_handshake_times_out(run, keys):
     async def main() -> None:
-        sender = Sender(resolver=Names(**NAMES))
-        at = secure(server.port, tls=Tls(ca_file=keys.ca.file))
+        sender = Sender(resolver=FakeResolver(**NAMES))
+        target = https_endpoint(server.port, tls=Tls(ca_file=keys.ca.file))
         before = 0
         for number in range(4):
             started = time.monotonic()
-            seen = await sender.send(request(at, timeouts=Timeouts(tls=0.1)))
-            assert seen == TransportFailure(Phase.TLS, Fault.TIMEOUT, False, "tls")
+            result = await sender.send(request(target, timeouts=Timeouts(tls=0.1)))
+            assert result == TransportFailure(Phase.TLS, Fault.TIMEOUT, False, "tls")
             assert 0.09 <= time.monotonic() - started < 0.1 + LATE_S
             assert sender.connections == 0
             await asyncio.sleep(0.01)  # the transport closes in the loop's next turns
@@ -288,7 +290,7 @@ def test_a_handshake_without_an_answer_times_out(run, keys):
                 before = open_files()
         await sender.close()
 
-    with ScriptedServer([Deaf()]) as server:
+    with ScriptedServer([StopReading()]) as server:
         run(main())
     assert server.connections == 4
 
@@ -306,13 +308,13 @@ def test_a_handshake_without_an_answer_times_out(run, keys):
 )
 def test_a_peer_that_does_not_speak_tls_is_unsent(run, keys, steps, faults):
     with ScriptedServer(steps) as server:
-        at = secure(server.port, tls=Tls(ca_file=keys.ca.file))
-        seen = run(one(request(at, timeouts=SHORT), resolver=Names(**NAMES)))
-    assert isinstance(seen, TransportFailure)
-    assert not seen.sent
+        target = https_endpoint(server.port, tls=Tls(ca_file=keys.ca.file))
+        result = run(send_once(request(target, timeouts=SHORT), resolver=FakeResolver(**NAMES)))
+    assert isinstance(result, TransportFailure)
+    assert not result.sent
     # A reset may come before the first byte of the handshake.
-    assert seen.phase is Phase.TLS or (seen.phase is Phase.CONNECT and seen.fault is Fault.LOST)
-    assert seen.fault in faults, seen
+    assert result.phase is Phase.TLS or (result.phase is Phase.CONNECT and result.fault is Fault.LOST)
+    assert result.fault in faults, result
 
 
 @pytest.mark.promise("tls-own-ca")
@@ -332,18 +334,18 @@ def test_unusable_key_material_is_our_own_fault(run, keys, tmp_path, broken):
         )
     elif broken == "mismatch":
         key = keys.stranger.key_file
-    with ScriptedServer(SERVE, tls=serving(keys.good)) as server:
-        at = secure(server.port, tls=Tls(keys.ca.file, cert, key))
-        seen = run(one(request(at), resolver=Names(**NAMES)))
-    assert isinstance(seen, TransportFailure)
-    assert (seen.phase, seen.fault, seen.sent) == (Phase.TLS, Fault.OURS, False)
-    named = "client_cert_file" if broken in ("encrypted", "mismatch") else "client_key_file"
-    assert seen.detail.startswith(f"key_material_{named}_")
+    with ScriptedServer(SERVE, tls=server_context(keys.good)) as server:
+        target = https_endpoint(server.port, tls=Tls(keys.ca.file, cert, key))
+        result = run(send_once(request(target), resolver=FakeResolver(**NAMES)))
+    assert isinstance(result, TransportFailure)
+    assert (result.phase, result.fault, result.sent) == (Phase.TLS, Fault.OURS, False)
+    faulty_setting = "client_cert_file" if broken in ("encrypted", "mismatch") else "client_key_file"
+    assert result.detail.startswith(f"key_material_{faulty_setting}_")
     assert server.connections == 0
 
 
 @pytest.mark.promise("tls-own-ca")
-def test_a_certificate_as_windows_exports_it_is_named_before_anything_is_sent(keys, tmp_path, monkeypatch):
+def test_der_encoded_ca_file_is_reported_when_the_destination_is_saved(keys, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     der = tmp_path / "ca.cer"
     der.write_bytes(ssl.PEM_cert_to_DER_cert(Path(keys.ca.file).read_text()))
@@ -358,7 +360,7 @@ def test_a_certificate_as_windows_exports_it_is_named_before_anything_is_sent(ke
 
 @pytest.mark.promise("no-authorities")
 @pytest.mark.parametrize("store", ["missing", "empty"])
-def test_a_host_without_authorities_sends_nothing_and_blames_nobody(keys, tmp_path, monkeypatch, store):
+def test_missing_system_ca_store_is_a_local_fault_and_sends_nothing(keys, tmp_path, monkeypatch, store):
     bundle, folder = tmp_path / "bundle.pem", tmp_path / "certs"
     if store == "empty":
         bundle.touch()
@@ -367,9 +369,9 @@ def test_a_host_without_authorities_sends_nothing_and_blames_nobody(keys, tmp_pa
     monkeypatch.setenv("SSL_CERT_DIR", str(folder))
 
     async def main() -> None:
-        sender = Sender(resolver=Names(**NAMES))
-        seen = await sender.send(request(secure(server.port)))
-        assert seen == TransportFailure(Phase.TLS, Fault.OURS, False, "no_authorities")
+        sender = Sender(resolver=FakeResolver(**NAMES))
+        result = await sender.send(request(https_endpoint(server.port)))
+        assert result == TransportFailure(Phase.TLS, Fault.OURS, False, "no_authorities")
         # Once they are installed nothing has to be restarted.
         if store == "missing":
             bundle.write_bytes(Path(keys.ca.file).read_bytes())
@@ -378,39 +380,41 @@ def test_a_host_without_authorities_sends_nothing_and_blames_nobody(keys, tmp_pa
                 [required("OpenSSL"), "x509", "-hash", "-noout", "-in", keys.ca.file], text=True
             )
             (folder / f"{name.strip()}.0").symlink_to(keys.ca.file)
-        assert isinstance(await sender.send(request(secure(server.port))), Response)
+        assert isinstance(await sender.send(request(https_endpoint(server.port))), Response)
         await sender.close()
 
-    with ScriptedServer(SERVE, tls=serving(keys.good)) as server:
+    with ScriptedServer(SERVE, tls=server_context(keys.good)) as server:
         asyncio.run(main())
     assert len(server.requests) == 1
 
 
-def test_an_unusable_authority_is_our_own_fault(tmp_path):
+def test_unusable_ca_file_is_a_local_fault(tmp_path):
     for text in (None, "", "not a certificate"):
         path = tmp_path / "ca.pem"
         if text is not None:
             path.write_text(text)
-        seen = asyncio.run(one(request(secure(443, tls=Tls(ca_file=str(path)))), resolver=Names(**NAMES)))
-        assert isinstance(seen, TransportFailure)
-        assert (seen.phase, seen.fault, seen.sent) == (Phase.TLS, Fault.OURS, False)
+        result = asyncio.run(
+            send_once(request(https_endpoint(443, tls=Tls(ca_file=str(path)))), resolver=FakeResolver(**NAMES))
+        )
+        assert isinstance(result, TransportFailure)
+        assert (result.phase, result.fault, result.sent) == (Phase.TLS, Fault.OURS, False)
 
 
-def test_a_changed_file_is_read_again(keys, tmp_path):
+def test_changed_ca_file_is_reloaded(keys, tmp_path):
     path = tmp_path / "ca.pem"
     path.write_bytes(Path(keys.other_ca.file).read_bytes())
 
     async def main() -> None:
-        sender = Sender(resolver=Names(**NAMES))
-        at = secure(server.port, tls=Tls(ca_file=str(path)))
-        refused = await sender.send(request(at))
+        sender = Sender(resolver=FakeResolver(**NAMES))
+        target = https_endpoint(server.port, tls=Tls(ca_file=str(path)))
+        refused = await sender.send(request(target))
         assert refused == TransportFailure(Phase.TLS, Fault.CERTIFICATE, False, "unknown_issuer")
         path.write_bytes(Path(keys.ca.file).read_bytes())
         os.utime(path, ns=(1, 1))
-        assert isinstance(await sender.send(request(at)), Response)
+        assert isinstance(await sender.send(request(target)), Response)
         await sender.close()
 
-    with ScriptedServer(SERVE, tls=serving(keys.good)) as server:
+    with ScriptedServer(SERVE, tls=server_context(keys.good)) as server:
         asyncio.run(main())
     assert len(server.requests) == 1
 
@@ -420,40 +424,45 @@ def test_a_changed_file_is_read_again(keys, tmp_path):
 @pytest.mark.parametrize("end", [Fin(), Rst()])
 def test_an_idle_tls_connection_that_ended_is_replaced(run, keys, end):
     async def main() -> None:
-        sender = Sender(resolver=Names(**NAMES))
-        at = secure(server.port, tls=Tls(ca_file=keys.ca.file))
-        assert isinstance(await sender.send(request(at, b"first")), Response)
+        sender = Sender(resolver=FakeResolver(**NAMES))
+        target = https_endpoint(server.port, tls=Tls(ca_file=keys.ca.file))
+        assert isinstance(await sender.send(request(target, b"first")), Response)
         go.set()
         assert server.peers[0].closed.wait(10)
-        assert isinstance(await sender.send(request(at, b"second")), Response)
+        assert isinstance(await sender.send(request(target, b"second")), Response)
         await sender.close()
 
     go = threading.Event()
-    with ScriptedServer([*SERVE, Wait(go), end], SERVE, tls=serving(keys.good)) as server:
+    with ScriptedServer([*SERVE, Wait(go), end], SERVE, tls=server_context(keys.good)) as server:
         run(main())
-    assert [one.rpartition(b"\r\n")[2] for one in server.requests] == [b"first", b"second"]
+    assert [raw_request.rpartition(b"\r\n")[2] for raw_request in server.requests] == [b"first", b"second"]
 
 
 @pytest.mark.promise("proxy-connect")
 @both_loops
 def test_tls_through_a_proxy_verifies_the_target(run, keys):
     with (
-        ScriptedServer(SERVE, tls=serving(keys.good)) as server,
+        ScriptedServer(SERVE, tls=server_context(keys.good)) as server,
         ScriptedServer([ReadRequest(), Tunnel()]) as proxy,
     ):
-        terms = {"tls": Tls(ca_file=keys.ca.file), "proxy": Proxy("127.0.0.1", proxy.port)}
-        seen = run(one(request(secure(server.port, **terms)), resolver=Names(**NAMES)))
-        assert isinstance(seen, Response)
-        seen = run(one(request(secure(server.port, "b.example", **terms)), resolver=Names(b_example=["127.0.0.1"])))
-        assert seen == TransportFailure(Phase.TLS, Fault.CERTIFICATE, False, "hostname_mismatch")
+        options = {"tls": Tls(ca_file=keys.ca.file), "proxy": Proxy("127.0.0.1", proxy.port)}
+        result = run(send_once(request(https_endpoint(server.port, **options)), resolver=FakeResolver(**NAMES)))
+        assert isinstance(result, Response)
+        result = run(
+            send_once(
+                request(https_endpoint(server.port, "b.example", **options)),
+                resolver=FakeResolver(b_example=["127.0.0.1"]),
+            )
+        )
+        assert result == TransportFailure(Phase.TLS, Fault.CERTIFICATE, False, "hostname_mismatch")
     assert len(server.requests) == 1
 
 
 @both_loops
 def test_large_bodies_pass_through_tls_unchanged(run, keys):
     body = bytes(range(256)) * 4096
-    with ScriptedServer(SERVE, tls=serving(keys.good)) as server:
-        at = secure(server.port, tls=Tls(ca_file=keys.ca.file))
-        seen = run(one(request(at, body), resolver=Names(**NAMES)))
-    assert isinstance(seen, Response)
+    with ScriptedServer(SERVE, tls=server_context(keys.good)) as server:
+        target = https_endpoint(server.port, tls=Tls(ca_file=keys.ca.file))
+        result = run(send_once(request(target, body), resolver=FakeResolver(**NAMES)))
+    assert isinstance(result, Response)
     assert server.requests[0].endswith(b"\r\n\r\n" + body)

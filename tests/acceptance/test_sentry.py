@@ -60,5 +60,5 @@ def test_exceptions_and_dead_letters_are_reported_without_payloads(capture):
 def test_payloads_can_be_included_and_retries_omitted(capture):
     raised = exceptions(capture(send_payloads=True, report_retries=False))
     details = [event["contexts"]["redrive"] for event in raised]
-    assert [(one["attempt"], one["payload"]) for one in details] == [(2, {"card": CARD})] * 3
+    assert [(detail["attempt"], detail["payload"]) for detail in details] == [(2, {"card": CARD})] * 3
     assert CARD in json.dumps(raised[0]["exception"])

@@ -30,19 +30,19 @@ ROOT = Path(__file__).resolve().parents[2]
 INSERT = "INSERT INTO item (name) VALUES (%s)"
 
 
-def rows(url: str) -> list[str]:
+def item_names(url: str) -> list[str]:
     with psycopg.connect(url) as connection:
         return [name for (name,) in connection.execute("SELECT name FROM item ORDER BY name")]
 
 
-def shown(connection: psycopg.Connection[tuple[str]], name: str) -> str:
+def show_setting(connection: psycopg.Connection[tuple[str]], name: str) -> str:
     row = connection.execute(f"SHOW {name}").fetchone()
     assert row is not None
     return row[0]
 
 
 @pytest.fixture
-def table(database: str) -> str:
+def table_url(database: str) -> str:
     """The URL of a database with a table ``item``."""
     with psycopg.connect(database) as connection:
         connection.execute("CREATE TABLE item (name text)")
@@ -50,9 +50,9 @@ def table(database: str) -> str:
 
 
 @pytest.fixture
-def proxy(table: str) -> Iterator[Proxy]:
+def proxy(table_url: str) -> Iterator[Proxy]:
     """In front of the database of ``table``."""
-    with Proxy.start(table) as proxy:
+    with Proxy.start(table_url) as proxy:
         yield proxy
 
 
@@ -60,9 +60,11 @@ def proxy(table: str) -> Iterator[Proxy]:
 @pytest.mark.full
 def test_a_durable_server_has_the_settings_that_a_benchmark_claims(own_postgres: PostgresServer) -> None:
     with psycopg.connect(own_postgres.url()) as connection:
-        assert [shown(connection, name) for name in ("fsync", "synchronous_commit", "full_page_writes")] == ["on"] * 3
-        assert [shown(connection, name) for name in ("autovacuum", "server_encoding")] == ["on", "UTF8"]
-        assert shown(connection, "listen_addresses") == "127.0.0.1"
+        assert [show_setting(connection, name) for name in ("fsync", "synchronous_commit", "full_page_writes")] == [
+            "on"
+        ] * 3
+        assert [show_setting(connection, name) for name in ("autovacuum", "server_encoding")] == ["on", "UTF8"]
+        assert show_setting(connection, "listen_addresses") == "127.0.0.1"
 
 
 def test_the_shared_server_gives_each_test_an_empty_database_and_takes_it_back(
@@ -70,7 +72,7 @@ def test_the_shared_server_gives_each_test_an_empty_database_and_takes_it_back(
 ) -> None:
     name = postgres.create_database()
     with psycopg.connect(postgres.url(name)) as connection:
-        assert shown(connection, "fsync") == "off"
+        assert show_setting(connection, "fsync") == "off"
         connection.execute("CREATE TABLE item (name text)")
         connection.commit()
         copy = postgres.create_database("a copy", template="template1")
@@ -79,8 +81,8 @@ def test_the_shared_server_gives_each_test_an_empty_database_and_takes_it_back(
     postgres.drop_database(copy)
     postgres.drop_database(copy)
     with psycopg.connect(database) as connection:
-        left = {row[0] for row in connection.execute("SELECT datname FROM pg_database")}
-        assert not {name, copy} & left
+        remaining = {row[0] for row in connection.execute("SELECT datname FROM pg_database")}
+        assert not {name, copy} & remaining
         assert connection.execute("SELECT to_regclass('item')").fetchone() == (None,)
 
 
@@ -88,22 +90,22 @@ def test_the_shared_server_gives_each_test_an_empty_database_and_takes_it_back(
 @pytest.mark.full
 def test_after_an_immediate_restart_the_committed_row_is_there_on_the_same_url(own_postgres: PostgresServer) -> None:
     url = own_postgres.url()
-    with psycopg.connect(url) as kept:
-        kept.execute("CREATE TABLE item (name text)")
-        kept.execute(INSERT, ["committed"])
-        kept.commit()
-        kept.execute(INSERT, ["open"])
+    with psycopg.connect(url) as connection:
+        connection.execute("CREATE TABLE item (name text)")
+        connection.execute(INSERT, ["committed"])
+        connection.commit()
+        connection.execute(INSERT, ["open"])
         own_postgres.restart("immediate")
         with pytest.raises(psycopg.OperationalError):
-            kept.execute("SELECT 1")
-    assert rows(url) == ["committed"]
+            connection.execute("SELECT 1")
+    assert item_names(url) == ["committed"]
     assert "was not properly shut down" in own_postgres.log()
     own_postgres.stop()
     assert not own_postgres.is_running()
     with pytest.raises(psycopg.OperationalError):
         psycopg.connect(url)
     own_postgres.start_again()
-    assert rows(url) == ["committed"]
+    assert item_names(url) == ["committed"]
 
 
 @pytest.mark.promise("postgres-reconnects")
@@ -121,7 +123,7 @@ def test_a_server_that_turned_read_only_ends_its_sessions_and_refuses_writes(own
     own_postgres.read_only(False)
     with psycopg.connect(url, autocommit=True) as after:
         after.execute(INSERT, ["kept"])
-    assert rows(url) == ["kept"]
+    assert item_names(url) == ["kept"]
 
 
 @pytest.mark.full
@@ -129,20 +131,20 @@ def test_settings_and_sessions_can_be_changed_from_outside(own_postgres: Postgre
     own_postgres.set("work_mem", "7MB")
     with (
         psycopg.connect(own_postgres.url(application_name="worker 1"), autocommit=True) as worker,
-        psycopg.connect(own_postgres.url(application_name="other"), autocommit=True) as other,
+        psycopg.connect(own_postgres.url(application_name="other"), autocommit=True) as other_session,
     ):
-        assert shown(worker, "work_mem") == "7MB"
+        assert show_setting(worker, "work_mem") == "7MB"
         assert own_postgres.kill_sessions("worker%") == 1
         with pytest.raises(errors.AdminShutdown):
             worker.execute("SELECT 1")
         own_postgres.set("work_mem", None)
-        assert other.execute("SELECT 1").fetchone() == (1,)
+        assert other_session.execute("SELECT 1").fetchone() == (1,)
     with psycopg.connect(own_postgres.url()) as connection:
-        assert shown(connection, "work_mem") == "4MB"
+        assert show_setting(connection, "work_mem") == "4MB"
 
 
 @pytest.mark.full
-def test_a_port_that_was_taken_meanwhile_is_exchanged_for_another(
+def test_server_picks_another_port_when_its_port_is_taken(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ports = iter([postgres.port, free_port()])
@@ -150,7 +152,7 @@ def test_a_port_that_was_taken_meanwhile_is_exchanged_for_another(
     with PostgresServer.start(durable=False, shared_buffers="16MB") as server:
         assert server.port != postgres.port
         with psycopg.connect(server.url()) as connection:
-            assert shown(connection, "shared_buffers") == "16MB"
+            assert show_setting(connection, "shared_buffers") == "16MB"
 
 
 @pytest.mark.promise("services-real")
@@ -182,15 +184,15 @@ def test_nothing_is_left_of_a_server_whose_starter_was_killed() -> None:
 
 
 def test_root_installs_after_an_update_and_starts_no_service(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    said: list[tuple[str, ...]] = []
+    apt_calls: list[tuple[str, ...]] = []
     policy, drop_in = tmp_path / "policy-rc.d", tmp_path / "common" / "createcluster.d" / "redrive-tests.conf"
 
     def apt_get(*arguments: str) -> int:
-        said.append(arguments)
+        apt_calls.append(arguments)
         assert os.access(policy, os.X_OK)
         assert policy.read_text().endswith("exit 101\n")
         assert drop_in.read_text() == "create_main_cluster = false\n"
-        return int(len(said) == 1)
+        return int(len(apt_calls) == 1)
 
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(shutil, "which", lambda name, path=None: "/usr/bin/apt-get" if name == "apt-get" else None)
@@ -200,42 +202,42 @@ def test_root_installs_after_an_update_and_starts_no_service(monkeypatch: pytest
     monkeypatch.setattr(needs, "missing", list)
     needs.install([needs.NEEDS[0], needs.NEEDS[1]])
     install = ("install", "-y", "--no-install-recommends", "postgresql", "pgbouncer")
-    assert said == [install, ("update",), install]
+    assert apt_calls == [install, ("update",), install]
     assert list(tmp_path.iterdir()) == [], "no file of ours is left"
-    policy.write_text(kept := "#!/bin/sh\n# The machine's own.\nexit 101\n")
+    policy.write_text(existing_policy := "#!/bin/sh\n# The machine's own.\nexit 101\n")
     policy.chmod(0o755)
     needs.install([needs.NEEDS[0]])
-    assert policy.read_text() == kept
+    assert policy.read_text() == existing_policy
 
 
-@pytest.mark.parametrize(("option", "wanted"), [("--services", True), ("--runtime", False), (None, False)])
-def test_only_the_tests_setup_asks_for_services(
-    monkeypatch: pytest.MonkeyPatch, option: str | None, wanted: bool
+@pytest.mark.parametrize(("option", "installs_services"), [("--services", True), ("--runtime", False), (None, False)])
+def test_setup_installs_services_only_with_the_services_option(
+    monkeypatch: pytest.MonkeyPatch, option: str | None, installs_services: bool
 ) -> None:
     monkeypatch.syspath_prepend(str(ROOT / "tools"))
     environment: Any = importlib.import_module("environment")
-    ran: list[list[str]] = []
+    commands: list[list[str]] = []
 
     def run(command: list[str | Path], *, check: bool) -> subprocess.CompletedProcess[bytes]:
-        ran.append([str(part) for part in command])
+        commands.append([str(part) for part in command])
         return subprocess.CompletedProcess(command, 1)
 
     monkeypatch.setattr(environment, "ensure", lambda *arguments, **options: False)
     monkeypatch.setattr(environment.subprocess, "run", run)
     monkeypatch.setattr(sys, "argv", ["tools/setup", *([option] if option else [])])
-    if wanted:
+    if installs_services:
         with pytest.raises(SystemExit) as caught:
             environment.main()
         assert caught.value.code == 1
-        assert ran == [[sys.executable, "-I", needs.__file__, "--install"]]
+        assert commands == [[sys.executable, "-I", needs.__file__, "--install"]]
     else:
         environment.main()
-        assert ran == []
+        assert commands == []
 
 
 @pytest.mark.promise("postgres-pooler")
-def test_pgbouncer_pools_transactions_and_so_loses_what_a_session_set(table: str, postgres: PostgresServer) -> None:
-    name = table.rpartition("/")[2]
+def test_pgbouncer_pools_transactions_and_so_loses_what_a_session_set(table_url: str, postgres: PostgresServer) -> None:
+    name = table_url.rpartition("/")[2]
     with PgBouncer.start(postgres, pool_size=1) as pooler:
         with (
             psycopg.connect(pooler.url(name), autocommit=True) as first,
@@ -243,48 +245,48 @@ def test_pgbouncer_pools_transactions_and_so_loses_what_a_session_set(table: str
         ):
             first.execute("SET statement_timeout = '7s'")
             # The one server session is everybody's: one client's SET is the other's surprise.
-            assert shown(second, "statement_timeout") == "7s"
+            assert show_setting(second, "statement_timeout") == "7s"
             with first.transaction():
                 first.execute("SET LOCAL statement_timeout = '9s'")
-                assert shown(first, "statement_timeout") == "9s"
-            assert shown(second, "statement_timeout") == "7s"
+                assert show_setting(first, "statement_timeout") == "9s"
+            assert show_setting(second, "statement_timeout") == "7s"
         with pytest.raises(psycopg.OperationalError, match="unsupported startup parameter"):
             psycopg.connect(pooler.url(name, options="-c statement_timeout=1"))
         pooler.stop()
         with pytest.raises(psycopg.OperationalError):
             psycopg.connect(pooler.url(name))
         pooler.start_again()
-        assert rows(pooler.url(name)) == []
+        assert item_names(pooler.url(name)) == []
 
 
 @pytest.mark.promise("services-real")
-def test_cut_after_a_commit_the_row_is_there_though_the_client_got_an_error(table: str, proxy: Proxy) -> None:
-    with psycopg.connect(proxy.url_of(table)) as client:
+def test_cut_after_a_commit_the_row_is_there_though_the_client_got_an_error(table_url: str, proxy: Proxy) -> None:
+    with psycopg.connect(proxy.url_of(table_url)) as client:
         cut = proxy.cut_after("COMMIT")
         client.execute(INSERT, ["applied"])
         with pytest.raises(psycopg.OperationalError):
             client.commit()
         cut.wait()
-    assert rows(table) == ["applied"]
+    assert item_names(table_url) == ["applied"]
     assert (proxy.counters.cut_after, proxy.counters.unanswered, cut.fired) == (1, 0, 1)
 
 
 @pytest.mark.promise("services-real")
-def test_cut_before_a_commit_the_row_is_not_there(table: str, proxy: Proxy) -> None:
-    with psycopg.connect(proxy.url_of(table)) as client:
+def test_cut_before_a_commit_the_row_is_not_there(table_url: str, proxy: Proxy) -> None:
+    with psycopg.connect(proxy.url_of(table_url)) as client:
         cut = proxy.cut_before("COMMIT")
         client.execute(INSERT, ["lost"])
         with pytest.raises(psycopg.OperationalError):
             client.commit()
         cut.wait()
-    assert rows(table) == []
+    assert item_names(table_url) == []
     assert (proxy.counters.cut_before, proxy.counters.cut_after, cut.fired) == (1, 0, 1)
 
 
 @pytest.mark.promise("services-real")
 @pytest.mark.parametrize("prepare", [False, True], ids=["unnamed", "prepared"])
-def test_an_autocommitted_statement_is_cut_at_its_nth_run(table: str, proxy: Proxy, prepare: bool) -> None:
-    with psycopg.connect(proxy.url_of(table), autocommit=True) as client:
+def test_an_autocommitted_statement_is_cut_at_its_nth_run(table_url: str, proxy: Proxy, prepare: bool) -> None:
+    with psycopg.connect(proxy.url_of(table_url), autocommit=True) as client:
         cut = proxy.cut_after(lambda sql: sql.startswith("INSERT INTO item"), nth=3)
         for name in ("a", "b"):
             client.execute(INSERT, [name], prepare=prepare)
@@ -292,18 +294,18 @@ def test_an_autocommitted_statement_is_cut_at_its_nth_run(table: str, proxy: Pro
         with pytest.raises(psycopg.OperationalError):
             client.execute(INSERT, ["c"], prepare=prepare)
         cut.wait()
-    assert rows(table) == ["a", "b", "c"]
+    assert item_names(table_url) == ["a", "b", "c"]
     assert proxy.executions("INSERT INTO item") == 3
-    with psycopg.connect(proxy.url_of(table), autocommit=True) as client:
+    with psycopg.connect(proxy.url_of(table_url), autocommit=True) as client:
         client.execute(INSERT, ["d"], prepare=prepare)
     assert (cut.matches, cut.fired) == (4, 1)
 
 
-def test_a_cut_counts_over_all_connections_and_as_often_as_asked(table: str, proxy: Proxy) -> None:
+def test_cut_counts_statements_across_connections_and_fires_the_given_times(table_url: str, proxy: Proxy) -> None:
     cut = proxy.cut_before("INSERT", nth=2, times=2)
     outcomes: list[str] = []
     for name in "abcd":
-        with psycopg.connect(proxy.url_of(table), autocommit=True) as client:
+        with psycopg.connect(proxy.url_of(table_url), autocommit=True) as client:
             try:
                 client.execute(INSERT, [name])
             except psycopg.OperationalError:
@@ -312,20 +314,20 @@ def test_a_cut_counts_over_all_connections_and_as_often_as_asked(table: str, pro
                 outcomes.append("applied")
     assert outcomes == ["applied", "cut", "cut", "applied"]
     cut.wait()
-    assert rows(table) == ["a", "d"]
+    assert item_names(table_url) == ["a", "d"]
 
 
-def test_a_pipelined_batch_is_cut_at_its_sync_with_all_of_it_applied(table: str, proxy: Proxy) -> None:
-    with psycopg.connect(proxy.url_of(table), autocommit=True) as client:
+def test_a_pipelined_batch_is_cut_at_its_sync_with_all_of_it_applied(table_url: str, proxy: Proxy) -> None:
+    with psycopg.connect(proxy.url_of(table_url), autocommit=True) as client:
         cut = proxy.cut_after("INSERT INTO item")
         with pytest.raises(psycopg.OperationalError):
             client.cursor().executemany(INSERT, [(name,) for name in "abc"])
         cut.wait()
-    assert rows(table) == ["a", "b", "c"]
+    assert item_names(table_url) == ["a", "b", "c"]
 
 
-def test_a_failing_statement_is_answered_too(table: str, proxy: Proxy) -> None:
-    with psycopg.connect(proxy.url_of(table)) as client:
+def test_cut_after_also_fires_for_a_failing_statement(table_url: str, proxy: Proxy) -> None:
+    with psycopg.connect(proxy.url_of(table_url)) as client:
         cut = proxy.cut_after("no_such_table")
         # The client sent Parse to Sync in one go; Parse failed, and the Sync is answered all the same.
         with pytest.raises(psycopg.OperationalError):
@@ -334,15 +336,15 @@ def test_a_failing_statement_is_answered_too(table: str, proxy: Proxy) -> None:
     assert proxy.counters.unanswered == 0
 
 
-def test_a_pipeline_that_only_flushed_is_cut_when_its_statement_is_answered(table: str, proxy: Proxy) -> None:
-    with psycopg.connect(proxy.url_of(table), autocommit=True) as client:
+def test_a_pipeline_that_only_flushed_is_cut_when_its_statement_is_answered(table_url: str, proxy: Proxy) -> None:
+    with psycopg.connect(proxy.url_of(table_url), autocommit=True) as client:
         cut = proxy.cut_after("RETURNING name")
         with pytest.raises(psycopg.OperationalError), client.pipeline():
             # Fetching sends a Flush and no Sync: there is an answer, but the transaction is still open.
             client.execute(f"{INSERT} RETURNING name", ["gone"]).fetchone()
         cut.wait()
     assert proxy.counters.unanswered == 0
-    assert rows(table) == []
+    assert item_names(table_url) == []
 
 
 def first_byte_from(port: int) -> bytes:
@@ -350,52 +352,52 @@ def first_byte_from(port: int) -> bytes:
         return raw.recv(1)
 
 
-def test_refusing_resets_new_connections_and_keeps_the_old(table: str, proxy: Proxy) -> None:
-    with psycopg.connect(proxy.url_of(table), autocommit=True) as old:
+def test_refusing_resets_new_connections_and_keeps_the_old(table_url: str, proxy: Proxy) -> None:
+    with psycopg.connect(proxy.url_of(table_url), autocommit=True) as old:
         proxy.refuse(True)
         with pytest.raises(psycopg.OperationalError):
-            psycopg.connect(proxy.url_of(table))
+            psycopg.connect(proxy.url_of(table_url))
         with pytest.raises(ConnectionResetError):
             first_byte_from(proxy.port)
         # libpq may have tried twice.
         assert proxy.counters.refused >= 2
         old.execute(INSERT, ["through"])
         proxy.refuse(False)
-    assert rows(proxy.url_of(table)) == ["through"]
+    assert item_names(proxy.url_of(table_url)) == ["through"]
 
 
 @pytest.mark.promise("services-real")
 @pytest.mark.full
-def test_frozen_nothing_arrives_and_thawed_nothing_is_lost(table: str, proxy: Proxy) -> None:
-    with psycopg.connect(proxy.url_of(table), autocommit=True) as client:
+def test_frozen_proxy_holds_traffic_and_delivers_it_when_unfrozen(table_url: str, proxy: Proxy) -> None:
+    with psycopg.connect(proxy.url_of(table_url), autocommit=True) as client:
         proxy.freeze(True)
         with pytest.raises(psycopg.OperationalError, match="timeout"):
-            psycopg.connect(proxy.url_of(table), connect_timeout=2)
+            psycopg.connect(proxy.url_of(table_url), connect_timeout=2)
         insert = threading.Thread(target=client.execute, args=(INSERT, ["late"]))
         insert.start()
         insert.join(0.3)
         assert insert.is_alive()
-        assert rows(table) == []
+        assert item_names(table_url) == []
         proxy.freeze(False)
         insert.join(10)
         assert not insert.is_alive()
-    assert rows(table) == ["late"]
+    assert item_names(table_url) == ["late"]
 
 
-def test_cut_all_ends_every_connection_even_a_frozen_one(table: str, proxy: Proxy) -> None:
-    with psycopg.connect(proxy.url_of(table)) as one, psycopg.connect(proxy.url_of(table)) as two:
+def test_cut_all_ends_every_connection_even_a_frozen_one(table_url: str, proxy: Proxy) -> None:
+    with psycopg.connect(proxy.url_of(table_url)) as first, psycopg.connect(proxy.url_of(table_url)) as second:
         proxy.freeze(True)
         assert proxy.cut_all() == 2
         proxy.freeze(False)
-        for client in (one, two):
+        for client in (first, second):
             with pytest.raises(psycopg.OperationalError):
                 client.execute("SELECT 1")
     assert (proxy.counters.connections, proxy.counters.cut_all) == (2, 2)
-    assert rows(proxy.url_of(table)) == []
+    assert item_names(proxy.url_of(table_url)) == []
 
 
 @pytest.mark.full
-def test_a_server_that_ends_a_session_is_heard_through_the_proxy(own_postgres: PostgresServer) -> None:
+def test_server_side_disconnect_reaches_the_client_through_the_proxy(own_postgres: PostgresServer) -> None:
     with (
         Proxy.start(own_postgres.url()) as proxy,
         psycopg.connect(proxy.url_of(own_postgres.url()), autocommit=True) as client,
@@ -407,5 +409,5 @@ def test_a_server_that_ends_a_session_is_heard_through_the_proxy(own_postgres: P
         with pytest.raises(psycopg.OperationalError):
             psycopg.connect(proxy.url_of(own_postgres.url()))
         own_postgres.start_again()
-        with psycopg.connect(proxy.url_of(own_postgres.url())) as again:
-            assert again.execute("SELECT 1").fetchone() == (1,)
+        with psycopg.connect(proxy.url_of(own_postgres.url())) as new_client:
+            assert new_client.execute("SELECT 1").fetchone() == (1,)

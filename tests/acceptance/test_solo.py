@@ -87,12 +87,12 @@ class Shop:
 
 @pytest.fixture
 def shop(tmp_path: Path, url: str) -> Iterator[Shop]:
-    made = Shop(tmp_path, url)
-    yield made
-    made.app.close()
+    instance = Shop(tmp_path, url)
+    yield instance
+    instance.app.close()
 
 
-def lost(shop: Shop) -> None:
+def simulate_lost_worker(shop: Shop) -> None:
     """A worker that had everything was killed just now: its leases have run out."""
     routes = [("job", 1)]
 
@@ -105,7 +105,7 @@ def lost(shop: Shop) -> None:
 
 
 @contextlib.contextmanager
-def killed_in_the_end(process: subprocess.Popen[bytes]) -> Iterator[subprocess.Popen[bytes]]:
+def kill_on_exit(process: subprocess.Popen[bytes]) -> Iterator[subprocess.Popen[bytes]]:
     try:
         yield process
     finally:
@@ -116,36 +116,38 @@ def killed_in_the_end(process: subprocess.Popen[bytes]) -> Iterator[subprocess.P
 
 @pytest.mark.promise("poison-attempted-alone")
 @pytest.mark.full_except("sqlite")
-def test_one_poison_among_two_hundred_costs_its_neighbours_an_attempt_each_at_most(shop: Shop) -> None:
+def test_poison_job_costs_other_jobs_at_most_one_attempt(shop: Shop) -> None:
     shop.enqueue([{"n": n, "poison": n == 20} for n in range(200)])
-    with killed_in_the_end(shop.worker("--processes", "2", "--until-idle")) as fleet:
+    with kill_on_exit(shop.worker("--processes", "2", "--until-idle")) as fleet:
         assert fleet.wait(DEADLINE_S * 2) == 0
-    ended = shop.ended()
-    assert ended["dead", 3] == 1, ended
-    assert ended["delivered", 1] + ended["delivered", 2] == 199, "an innocent lost more than one attempt"
+    final_states = shop.ended()
+    assert final_states["dead", 3] == 1, final_states
+    assert final_states["delivered", 1] + final_states["delivered", 2] == 199, "an innocent lost more than one attempt"
     # More than its slots can be with a worker: what has ended and is not yet stored, and what it has just reserved.
     lost = execute(shop.url, "SELECT number, worker FROM {s}attempt WHERE category = 'worker_lost'")
-    with_it = {worker for number, worker in lost if number == 1}
-    assert len(with_it) == 1, "only what was with the worker that it killed the first time"
-    (letter,) = shop.app.operations.dead_letters().items
-    assert (letter.cause, letter.attempts) == ("worker_lost", 3)
-    poisoned = [process for n, process, _ in shop.calls() if n == 20]
-    neighbours = [{m for m, process, attempt in shop.calls() if process == one} for one in poisoned]
-    assert len(poisoned) == 3
-    alone = list(zip(poisoned, neighbours, strict=True))[1:]
-    for process, others in alone:
-        at = [n for n, one, _ in shop.calls() if one == process].index(20)
-        assert at == len(others) - 1, "after the first time it was the last, and the only one, that its process had"
+    lost_workers = {worker for number, worker in lost if number == 1}
+    assert len(lost_workers) == 1, "only what was with the worker that it killed the first time"
+    (dead_letter,) = shop.app.operations.dead_letters().items
+    assert (dead_letter.cause, dead_letter.attempts) == ("worker_lost", 3)
+    poisoned_pids = [process for n, process, _ in shop.calls() if n == 20]
+    neighbours = [{m for m, process, attempt in shop.calls() if process == pid} for pid in poisoned_pids]
+    assert len(poisoned_pids) == 3
+    isolated_runs = list(zip(poisoned_pids, neighbours, strict=True))[1:]
+    for process, process_jobs in isolated_runs:
+        position = [n for n, pid, _ in shop.calls() if pid == process].index(20)
+        assert position == len(process_jobs) - 1, (
+            "after the first time it was the last, and the only one, that its process had"
+        )
     assert shop.app.operations.verify().ok
 
 
 @pytest.mark.promise("poison-attempted-alone", "children-find-the-application")
 @pytest.mark.full
-def test_the_process_that_embeds_a_worker_is_not_taken_down_again(shop: Shop) -> None:
+def test_poison_job_does_not_kill_the_embedding_process_again(shop: Shop) -> None:
     """A script of its own, not the command: the children find the application through the script."""
     shop.enqueue([{"n": n, "poison": n == 3} for n in range(6)])
-    lost(shop)
-    with killed_in_the_end(shop.start("shop_tasks.py")) as script:
+    simulate_lost_worker(shop)
+    with kill_on_exit(shop.start("shop_tasks.py")) as script:
         assert script.wait(DEADLINE_S * 2) == 0
         assert {process for _, process, _ in shop.calls() if process != script.pid}
     assert shop.ended() == {("delivered", 2): 5, ("dead", 3): 1}
@@ -195,21 +197,21 @@ def test_children_find_an_application_of_several_modules_with_its_own_ledger(sho
     (shop.folder / "shop-script.py").write_text(SCRIPT)
     (shop.folder / "redrive.toml").write_text('ledger = "sqlite:///another.db"\n')
     shop.enqueue([{"n": n, "poison": n % 2} for n in range(6)])
-    lost(shop)
-    with killed_in_the_end(shop.start("shop-script.py", shop.url)) as script:
+    simulate_lost_worker(shop)
+    with kill_on_exit(shop.start("shop-script.py", shop.url)) as script:
         assert script.wait(DEADLINE_S * 2) == 0
     assert shop.ended() == {("delivered", 2): 3, ("dead", 3): 3}
     assert script.pid not in {process for _, process, _ in shop.calls()}
 
 
 @pytest.mark.promise("no-worker-in-a-child")
-def test_a_script_that_works_whenever_it_is_imported_begins_no_second_worker(shop: Shop) -> None:
+def test_script_without_a_main_guard_starts_no_second_worker(shop: Shop) -> None:
     """No guard: a child would be a worker like its parent, with children of its own, and so on."""
     text = TASKS.format(url=shop.url, log=str(shop.log)).replace('if __name__ == "__main__":\n    ', "")
     (shop.folder / "shop_tasks.py").write_text(text)
     shop.enqueue([{"n": n} for n in range(4)])
-    lost(shop)
-    with killed_in_the_end(shop.start("shop_tasks.py")) as script:
+    simulate_lost_worker(shop)
+    with kill_on_exit(shop.start("shop_tasks.py")) as script:
         assert script.wait(DEADLINE_S * 2) == 0
     assert shop.ended() == {("delivered", 2): 4}
     assert {process for _, process, _ in shop.calls()} == {script.pid}, "it did it itself"
@@ -223,7 +225,7 @@ UNGUARDED = {
 }
 
 
-def _unguarded(shop: Shop, end: str) -> Path:
+def _write_unguarded_script(shop: Shop, end: str) -> Path:
     """A script that notes each time that its top level runs."""
     top = f"open({str(shop.folder / 'tops')!r}, 'a').write('x')"
     seed = 'app.enqueue("job", {"n": 99}, key=os.urandom(8).hex())'
@@ -233,17 +235,19 @@ def _unguarded(shop: Shop, end: str) -> Path:
 
 
 @pytest.mark.promise("no-script-runs-twice")
-@pytest.mark.parametrize("end", UNGUARDED.values(), ids=UNGUARDED)
-@pytest.mark.parametrize("how", [["shop_tasks.py"], ["-m", "shop_tasks"]], ids=["script", "module"])
+@pytest.mark.parametrize("script_tail", UNGUARDED.values(), ids=UNGUARDED)
+@pytest.mark.parametrize("launch_args", [["shop_tasks.py"], ["-m", "shop_tasks"]], ids=["script", "module"])
 @pytest.mark.full_except("sqlite-module-no guard", "postgres-module-no guard")
-def test_what_has_no_guard_is_not_run_again_by_a_child(shop: Shop, end: str, how: list[str]) -> None:
-    tops = _unguarded(shop, end)
+def test_module_without_a_main_guard_is_not_rerun_by_a_child(
+    shop: Shop, script_tail: str, launch_args: list[str]
+) -> None:
+    top_level_log = _write_unguarded_script(shop, script_tail)
     shop.enqueue([{"n": n} for n in range(3)])
-    lost(shop)
-    with killed_in_the_end(shop.start(*how)) as script:
+    simulate_lost_worker(shop)
+    with kill_on_exit(shop.start(*launch_args)) as script:
         assert script.wait(DEADLINE_S * 2) == 0
-    assert tops.read_text() == "x"
-    assert shop.ended() == {("delivered", 2): 3, **({("delivered", 1): 1} if "{seed}" in end else {})}
+    assert top_level_log.read_text() == "x"
+    assert shop.ended() == {("delivered", 2): 3, **({("delivered", 1): 1} if "{seed}" in script_tail else {})}
     assert {process for _, process, _ in shop.calls()} == {script.pid}, "it did it itself"
 
 
@@ -251,11 +255,11 @@ def test_what_has_no_guard_is_not_run_again_by_a_child(shop: Shop, end: str, how
 @pytest.mark.full
 def test_a_poison_in_a_script_without_a_guard_ends_as_a_dead_letter(shop: Shop) -> None:
     """It takes the script with it, alone, as often as its budget permits."""
-    tops = _unguarded(shop, UNGUARDED["no guard"])
+    tops = _write_unguarded_script(shop, UNGUARDED["no guard"])
     shop.enqueue([{"n": n, "poison": n == 1} for n in range(4)])
     statuses = []
     while statuses[-1:] != [0] and len(statuses) < 5:
-        with killed_in_the_end(shop.start("shop_tasks.py")) as script:
+        with kill_on_exit(shop.start("shop_tasks.py")) as script:
             statuses.append(script.wait(DEADLINE_S * 2))
     assert statuses == [-signal.SIGKILL] * 3 + [0]
     assert tops.read_text() == "xxxx"
@@ -266,17 +270,17 @@ def test_a_poison_in_a_script_without_a_guard_ends_as_a_dead_letter(shop: Shop) 
 
 @pytest.mark.promise("children-end-with-their-work")
 @pytest.mark.full
-def test_a_burst_waits_for_what_its_children_attempt(shop: Shop) -> None:
+def test_burst_waits_for_attempts_in_child_processes(shop: Shop) -> None:
     """However long: ended with the burst it would be lost again, though it is innocent. The drain time is 2 s."""
     shop.enqueue([{"n": 1, "s": 4.0}])
-    lost(shop)
-    with killed_in_the_end(shop.worker("--burst", "--linger", "2s")) as worker:
+    simulate_lost_worker(shop)
+    with kill_on_exit(shop.worker("--burst", "--linger", "2s")) as worker:
         assert worker.wait(DEADLINE_S) == 0
     assert shop.ended() == {("delivered", 2): 1}
     assert worker.pid not in {process for _, process, _ in shop.calls()}
 
 
-class Slow:
+class SlowClosingLedger:
     """A ledger whose closes take a while, and that says what was claimed meanwhile."""
 
     def __init__(self, ledger: Any) -> None:
@@ -287,9 +291,9 @@ class Slow:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._ledger, name)
 
-    async def claim(self, *args: Any, **how: Any) -> Any:
+    async def claim(self, *args: Any, **kwargs: Any) -> Any:
         self.claimed_meanwhile += self.closing
-        return await self._ledger.claim(*args, **how)
+        return await self._ledger.claim(*args, **kwargs)
 
     async def close_attempts(self, *args: Any) -> Any:
         self.closing = True
@@ -299,22 +303,22 @@ class Slow:
 
 
 @pytest.mark.promise("alone-is-alone")
-def test_an_outcome_is_durable_before_the_next_suspect_can_take_it_down(tmp_path: Path) -> None:
+def test_isolated_worker_stores_each_outcome_before_the_next_claim(tmp_path: Path) -> None:
     """A poison that kills at once would have its predecessor charged a second time."""
     app = Redrive(f"sqlite:///{tmp_path / 'ledger.db'}", worker=WorkerSettings(lease_s=1.0, reap_s=0.05))
     app.init()
-    done: list[int] = []
+    payloads: list[int] = []
 
     @app.handler("job", policy=Policy(max_attempts=3, base="1ms", cap="1ms"))
     async def job(context: Context, payload: Any) -> None:
-        done.append(payload)
+        payloads.append(payload)
 
     app.enqueue_many([JobSpec("job", n, key=n) for n in range(4)])
-    slow = Slow(app.ledger)
+    slow = SlowClosingLedger(app.ledger)
 
     async def main() -> None:
-        gone = await app.ledger.register_worker("wrk_gone", [("job", 1)])
-        assert len((await app.ledger.claim(gone, [("job", 1)], LaneDemand(100), 1)).leases) == 4
+        lost_worker = await app.ledger.register_worker("wrk_gone", [("job", 1)])
+        assert len((await app.ledger.claim(lost_worker, [("job", 1)], LaneDemand(100), 1)).leases) == 4
         worker = Worker(
             slow,
             DatabaseMechanism(slow),
@@ -330,35 +334,35 @@ def test_an_outcome_is_durable_before_the_next_suspect_can_take_it_down(tmp_path
             await worker.run(reaping, linger_s=1.0)
 
     asyncio.run(main())
-    assert sorted(done) == [0, 1, 2, 3]
+    assert sorted(payloads) == [0, 1, 2, 3]
     assert slow.claimed_meanwhile == 0
     app.close()
 
 
 @pytest.mark.promise("alone-is-alone")
 @pytest.mark.full
-def test_of_suspects_that_take_turns_none_pays_for_another(shop: Shop) -> None:
+def test_poison_job_does_not_cost_the_previous_isolated_job_an_attempt(shop: Shop) -> None:
     """Each second one kills the child at once, when the one before it has only just ended in it."""
     text = (shop.folder / "shop_tasks.py").read_text().replace("slots=50", "slots=50, solo_children=1")
     (shop.folder / "shop_tasks.py").write_text(text)
     shop.enqueue([{"n": n, "poison": n % 2, "s": 0} for n in range(4)])
-    lost(shop)
-    with killed_in_the_end(shop.worker("--until-idle")) as worker:
+    simulate_lost_worker(shop)
+    with kill_on_exit(shop.worker("--until-idle")) as worker:
         assert worker.wait(DEADLINE_S * 2) == 0
     assert shop.ended() == {("delivered", 2): 2, ("dead", 3): 2}
 
 
 @pytest.mark.promise("worker-held-loop")
 @pytest.mark.full
-def test_one_that_holds_the_event_loop_holds_up_the_next_suspect_for_a_while_only(shop: Shop) -> None:
+def test_isolated_job_that_blocks_the_event_loop_delays_others_only_briefly(shop: Shop) -> None:
     """Its child answers nobody any more: it ends, as if it had been killed."""
     text = (shop.folder / "shop_tasks.py").read_text().replace("slots=50, lease_s=1.0", "slots=9, lease_s=0.4")
     text = text.replace("slots=9", "slots=9, solo_children=1").replace("import asyncio", "import time, asyncio")
     text = text.replace('"job", policy', '"job", timeout="0.2s", policy').replace("await asyncio.sleep(", "time.sleep(")
     (shop.folder / "shop_tasks.py").write_text(text)
     shop.enqueue([{"n": n, "s": 3600 if n == 1 else 0} for n in range(3)])
-    lost(shop)
-    with killed_in_the_end(shop.worker("--until-idle")) as worker:
+    simulate_lost_worker(shop)
+    with kill_on_exit(shop.worker("--until-idle")) as worker:
         assert worker.wait(DEADLINE_S * 2) == 0
     assert shop.ended() == {("delivered", 2): 2, ("dead", 3): 1}
 
@@ -366,16 +370,16 @@ def test_one_that_holds_the_event_loop_holds_up_the_next_suspect_for_a_while_onl
 @pytest.mark.promise("gated-suspects-cost-little")
 @pytest.mark.parametrize("children", [8, 0])
 @pytest.mark.full
-def test_a_suspect_behind_a_gate_keeps_no_burst_and_holds_up_no_others(shop: Shop, children: int) -> None:
+def test_paused_isolated_job_blocks_neither_the_burst_nor_other_jobs(shop: Shop, children: int) -> None:
     """Due all the time, and not to be had: a worker that does it itself works as usual meanwhile."""
     text = (shop.folder / "shop_tasks.py").read_text().replace("slots=50", f"slots=50, solo_children={children}")
     (shop.folder / "shop_tasks.py").write_text(text)
     shop.enqueue([{"n": n, "tenant": "acme"} for n in range(3)])
-    lost(shop)
+    simulate_lost_worker(shop)
     asyncio.run(shop.app.ledger.reap(100, [0.5], [("job", 1)]))
     shop.app.operations.pausing.pause(Gate(GateKind.TENANT, "acme"), reason="they asked")
     shop.enqueue([{"n": n, "s": 0.02} for n in range(100, 1000)])
-    with killed_in_the_end(shop.worker("--burst")) as worker:
+    with kill_on_exit(shop.worker("--burst")) as worker:
         assert worker.wait(DEADLINE_S * 2) == 0
     assert shop.ended() == {("waiting", 1): 3, ("delivered", 1): 900}
     assert execute(shop.url, "SELECT count(*) FROM {s}worker") == [(3 if children else 2,)], "it, a child, and the lost"
@@ -383,27 +387,27 @@ def test_a_suspect_behind_a_gate_keeps_no_burst_and_holds_up_no_others(shop: Sho
 
 @pytest.mark.promise("solo-lane-is-wide")
 @pytest.mark.full_except("sqlite")
-def test_what_a_lost_node_had_is_not_a_queue_of_one(shop: Shop) -> None:
+def test_lost_workers_jobs_are_retried_in_parallel_child_processes(shop: Shop) -> None:
     """60 suspects of a quarter of a second each, one after the other, would take 15 s."""
     shop.enqueue([{"n": n, "s": 0.25} for n in range(60)])
-    lost(shop)
-    began = time.monotonic()
-    with killed_in_the_end(shop.worker("--until-idle")) as worker:
+    simulate_lost_worker(shop)
+    started_at = time.monotonic()
+    with kill_on_exit(shop.worker("--until-idle")) as worker:
         assert worker.wait(DEADLINE_S * 2) == 0
     assert shop.ended() == {("delivered", 2): 60}
     children = {process for _, process, _ in shop.calls()}
     assert 2 <= len(children) <= 8
     assert worker.pid not in children
     assert len(shop.calls()) > 2 * len(children), "a child takes one after the other without starting anew"
-    assert time.monotonic() - began < DEADLINE_S * 2
+    assert time.monotonic() - started_at < DEADLINE_S * 2
 
 
 @pytest.mark.promise("solo-lane-is-wide")
 @pytest.mark.full
 def test_children_end_with_their_worker_however_it_ends(shop: Shop) -> None:
     shop.enqueue([{"n": n, "s": 30} for n in range(2)])
-    lost(shop)
-    with killed_in_the_end(shop.worker()) as worker:
+    simulate_lost_worker(shop)
+    with kill_on_exit(shop.worker()) as worker:
         end = time.monotonic() + DEADLINE_S
         while len({process for _, process, _ in shop.calls()}) < 1 and time.monotonic() < end:
             time.sleep(0.02)
@@ -424,8 +428,8 @@ def test_children_drain_while_their_worker_does(shop: Shop) -> None:
     text = (shop.folder / "shop_tasks.py").read_text().replace("drain_s=2.0", "drain_s=15.0")
     (shop.folder / "shop_tasks.py").write_text(text)
     shop.enqueue([{"n": 0, "s": 0}])
-    lost(shop)
-    with killed_in_the_end(shop.worker()) as worker:
+    simulate_lost_worker(shop)
+    with kill_on_exit(shop.worker()) as worker:
         end = time.monotonic() + DEADLINE_S
         while not shop.calls() and time.monotonic() < end:
             time.sleep(0.02)
@@ -444,13 +448,13 @@ def test_children_drain_while_their_worker_does(shop: Shop) -> None:
 
 @pytest.mark.promise("children-end-with-their-work", "worker-drain")
 @pytest.mark.full
-def test_a_signal_to_every_process_drains_what_is_attempted_alone(shop: Shop) -> None:
+def test_sigterm_to_every_process_drains_isolated_attempts(shop: Shop) -> None:
     """As from ``systemctl stop``: the child gets it too, and then hears from its worker."""
     text = (shop.folder / "shop_tasks.py").read_text().replace("drain_s=2.0", "drain_s=15.0")
     (shop.folder / "shop_tasks.py").write_text(text)
     shop.enqueue([{"n": 0, "s": 3.0}])
-    lost(shop)
-    with killed_in_the_end(shop.worker()) as worker:
+    simulate_lost_worker(shop)
+    with kill_on_exit(shop.worker()) as worker:
         end = time.monotonic() + DEADLINE_S
         while not shop.calls() and time.monotonic() < end:
             time.sleep(0.02)
@@ -465,7 +469,7 @@ def test_a_signal_to_every_process_drains_what_is_attempted_alone(shop: Shop) ->
 @pytest.mark.promise("solo-lane-is-wide")
 def test_no_child_is_started_where_nothing_was_lost(shop: Shop) -> None:
     shop.enqueue([{"n": n, "s": 0} for n in range(50)])
-    with killed_in_the_end(shop.worker("--until-idle")) as worker:
+    with kill_on_exit(shop.worker("--until-idle")) as worker:
         assert worker.wait(DEADLINE_S) == 0
     assert {process for _, process, _ in shop.calls()} == {worker.pid}
     rows = execute(shop.url, "SELECT count(*) FROM {s}worker")
@@ -474,23 +478,23 @@ def test_no_child_is_started_where_nothing_was_lost(shop: Shop) -> None:
 
 @pytest.mark.promise("poison-attempted-alone", "alone-is-alone", "where-no-child-can-begin")
 @pytest.mark.full
-def test_a_worker_whose_application_cannot_be_found_attempts_alone_what_must_be(
+def test_unimportable_app_runs_isolated_jobs_one_at_a_time_in_process(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Made inside a function: no other process can import it. Then nothing runs beside it here."""
-    quick = WorkerSettings(slots=20, lease_s=1.0, reap_s=0.05, poll_s=0.2)
-    app = Redrive(f"sqlite:///{tmp_path / 'ledger.db'}", worker=quick)
+    settings = WorkerSettings(slots=20, lease_s=1.0, reap_s=0.05, poll_s=0.2)
+    app = Redrive(f"sqlite:///{tmp_path / 'ledger.db'}", worker=settings)
     app.init()
     running: list[int] = []
-    beside: dict[int, int] = {}
+    peak_concurrency: dict[int, int] = {}
 
     @app.handler("job", policy=Policy(max_attempts=3, base="20ms", cap="50ms"))
     async def job(context: Context, payload: Any) -> None:
         running.append(payload)
         if context.attempt > 1:
-            beside[payload] = len(running)
+            peak_concurrency[payload] = len(running)
         await asyncio.sleep(0.02)
-        beside[payload] = max(beside.get(payload, 0), len(running)) if context.attempt > 1 else 0
+        peak_concurrency[payload] = max(peak_concurrency.get(payload, 0), len(running)) if context.attempt > 1 else 0
         running.remove(payload)
 
     assert spec_of(app) is None
@@ -508,9 +512,9 @@ def test_a_worker_whose_application_cannot_be_found_attempts_alone_what_must_be(
             await app.work(until_idle=True)
 
     asyncio.run(main())
-    assert [beside[n] for n in range(5)] == [1] * 5, "something ran beside a suspect"
+    assert [peak_concurrency[n] for n in range(5)] == [1] * 5, "something ran beside a suspect"
     counts = Counter((v.disposition, v.attempt) for v in app.operations.search(limit=1000).items)
     assert counts == {("delivered", 1): 495, ("delivered", 2): 5}
-    (said,) = [record.message for record in caplog.records if "solo_app" in record.message]
-    assert "cannot find the application" in said
+    (message,) = [record.message for record in caplog.records if "solo_app" in record.message]
+    assert "cannot find the application" in message
     app.close()

@@ -18,7 +18,7 @@ from tests.acceptance.engine_support import DEADLINE_S
 from tests.services.threads import no_new_threads
 
 from redrive.errors import ConfigError
-from redrive.runtime import isolation as solo
+from redrive.runtime import isolation
 from redrive.runtime.isolation import USELESS, IsolatedProcessPool, spec_of
 from redrive.worker.exclusive import PAUSE_S, IdleBarrier
 
@@ -35,10 +35,10 @@ WAITS = "begin(); os.read(fd, 1)"
 IDLES = "begin()"
 WORKS = "begin(); work()"
 DIES = "begin(); os._exit(3)"
-CANNOT = "sys.exit(2)"
+FAILS_TO_START = "sys.exit(2)"
 SLOW = "os.read(fd, 1); begin(); work(); os.read(fd, 1)"
 """Begins once it is told to."""
-STUBBORN = "begin(); time.sleep(600)"
+IGNORES_DRAIN = "begin(); time.sleep(600)"
 
 
 def until(condition: Callable[[], bool | None]) -> None:
@@ -53,11 +53,11 @@ class Rig:
         self.script = STAYS
         self.made: list[IsolatedProcessPool] = []
 
-    def __call__(self, most: int = 8, hello: bytes = b"") -> IsolatedProcessPool:
+    def __call__(self, max_children: int = 8, hello: bytes = b"") -> IsolatedProcessPool:
         def command(fd: int) -> list[str]:
             return [sys.executable, "-S", "-c", HEAD + self.script, str(fd)]
 
-        self.made.append(IsolatedProcessPool(command, most, hello=hello))
+        self.made.append(IsolatedProcessPool(command, max_children, hello=hello))
         return self.made[-1]
 
     def ended(self, children: IsolatedProcessPool) -> None:
@@ -72,14 +72,14 @@ class Rig:
 
 @pytest.fixture
 def rig() -> Iterator[Rig]:
-    made = Rig()
-    yield made
-    for children in made.made:
+    instance = Rig()
+    yield instance
+    for children in instance.made:
         children.close(0.0)
 
 
 @pytest.mark.promise("children-as-they-are-needed")
-def test_children_are_started_as_more_is_found_than_they_take(rig: Rig) -> None:
+def test_child_count_doubles_up_to_the_limit_while_work_remains(rig: Rig) -> None:
     children = rig(most=5)
     counts = []
     for _ in range(5):
@@ -90,7 +90,7 @@ def test_children_are_started_as_more_is_found_than_they_take(rig: Rig) -> None:
 
 
 @pytest.mark.promise("children-as-they-are-needed")
-def test_while_one_begins_no_other_is_started(rig: Rig) -> None:
+def test_no_child_is_started_while_another_is_starting(rig: Rig) -> None:
     """One suspect is one child, however often a busy worker is told of it meanwhile."""
     rig.script = SLOW
     children = rig(hello=b"")
@@ -103,7 +103,7 @@ def test_while_one_begins_no_other_is_started(rig: Rig) -> None:
 
 
 @pytest.mark.promise("gated-suspects-cost-little")
-def test_while_one_finds_nothing_to_have_no_other_is_started(rig: Rig) -> None:
+def test_no_child_is_started_while_another_has_found_no_work(rig: Rig) -> None:
     """What is due is behind a gate, or another worker's children have it."""
     rig.script = WAITS
     children = rig()
@@ -114,7 +114,7 @@ def test_while_one_finds_nothing_to_have_no_other_is_started(rig: Rig) -> None:
 
 
 @pytest.mark.promise("children-as-they-are-needed")
-def test_children_that_were_useful_once_are_so_again(rig: Rig) -> None:
+def test_children_that_exit_after_working_are_restarted(rig: Rig) -> None:
     """They end when they have nothing to do. That is no fault, years long."""
     rig.script = WORKS
     children = rig(most=2)
@@ -126,7 +126,7 @@ def test_children_that_were_useful_once_are_so_again(rig: Rig) -> None:
 
 @pytest.mark.promise("children-as-they-are-needed")
 @pytest.mark.parametrize("script", [DIES, "begin(); os.kill(os.getpid(), 9)"])
-def test_a_child_that_dies_of_what_it_attempts_does_what_it_is_for(rig: Rig, script: str) -> None:
+def test_child_killed_by_its_job_does_not_count_as_a_startup_failure(rig: Rig, script: str) -> None:
     """However it dies: a library may end the process with a status."""
     rig.script = script
     children = rig()
@@ -137,11 +137,11 @@ def test_a_child_that_dies_of_what_it_attempts_does_what_it_is_for(rig: Rig, scr
 
 
 @pytest.mark.promise("where-no-child-can-begin")
-def test_where_no_child_can_begin_the_worker_does_it_itself_and_tries_again_later(
+def test_worker_falls_back_when_children_cannot_start_and_retries_later(
     rig: Rig, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(solo, "PAUSE_S", 0.3)
-    rig.script = CANNOT
+    monkeypatch.setattr(isolation, "PAUSE_S", 0.3)
+    rig.script = FAILS_TO_START
     children = rig()
     for _ in range(USELESS):
         assert children.wanted()
@@ -152,8 +152,8 @@ def test_where_no_child_can_begin_the_worker_does_it_itself_and_tries_again_late
     rig.ended(children)
     assert not children.wanted(), "one try, each time"
     assert children.started == USELESS + 1
-    (said,) = [record for record in caplog.records if record.levelno == logging.ERROR]
-    assert "solo_app" in said.message
+    (error_record,) = [record for record in caplog.records if record.levelno == logging.ERROR]
+    assert "solo_app" in error_record.message
     rig.script = WORKS
     until(children.wanted)
     rig.ended(children)
@@ -161,13 +161,13 @@ def test_where_no_child_can_begin_the_worker_does_it_itself_and_tries_again_late
 
 
 @pytest.mark.promise("where-no-child-can-begin")
-def test_a_command_that_cannot_be_run_is_no_use_either(rig: Rig) -> None:
+def test_missing_executable_counts_as_a_startup_failure(rig: Rig) -> None:
     children = IsolatedProcessPool(lambda fd: ["/nonexistent/python"], 8)
     assert [children.wanted() for _ in range(USELESS)] == [True] * (USELESS - 1) + [False]
 
 
 @pytest.mark.promise("where-no-child-can-begin", "no-thread-fails-alone")
-def test_a_child_that_no_thread_can_listen_to_is_no_use_either(rig: Rig) -> None:
+def test_thread_exhaustion_counts_as_a_startup_failure(rig: Rig) -> None:
     children = rig()
     with no_new_threads():
         assert [children.wanted() for _ in range(USELESS)] == [True] * (USELESS - 1) + [False]
@@ -175,7 +175,7 @@ def test_a_child_that_no_thread_can_listen_to_is_no_use_either(rig: Rig) -> None
 
 
 @pytest.mark.promise("where-no-child-can-begin")
-def test_a_child_for_which_no_descriptor_is_left_is_no_use_either(rig: Rig) -> None:
+def test_file_descriptor_exhaustion_counts_as_a_startup_failure(rig: Rig) -> None:
     """A claim that has brought other work asks for the child: it must not fail with it."""
     children = rig()
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -188,9 +188,9 @@ def test_a_child_for_which_no_descriptor_is_left_is_no_use_either(rig: Rig) -> N
 
 
 @pytest.mark.promise("where-no-child-can-begin")
-def test_a_child_that_begins_something_else_is_killed(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_child_that_never_reports_ready_is_killed(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
     """An application that serves as it is imported never comes to the point."""
-    monkeypatch.setattr(solo, "START_S", 0.2)
+    monkeypatch.setattr(isolation, "START_S", 0.2)
     rig.script = "time.sleep(600)"
     children = rig()
     assert children.wanted()
@@ -200,9 +200,9 @@ def test_a_child_that_begins_something_else_is_killed(rig: Rig, monkeypatch: pyt
 
 
 @pytest.mark.promise("gated-suspects-cost-little")
-def test_what_is_behind_a_gate_costs_no_stream_of_children(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_idle_children_are_restarted_with_exponential_backoff(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
     """A paused suspect is due all the time, and cannot be had."""
-    monkeypatch.setattr(solo, "IDLE_S", 0.2)
+    monkeypatch.setattr(isolation, "IDLE_S", 0.2)
     rig.script = IDLES
     children = rig()
     assert children.wanted()
@@ -211,9 +211,9 @@ def test_what_is_behind_a_gate_costs_no_stream_of_children(rig: Rig, monkeypatch
     assert children.started == 1
     until(lambda: children.wanted() is True and children.started == 2)
     rig.ended(children)
-    began = time.monotonic()
+    started_at = time.monotonic()
     until(lambda: children.wanted() is True and children.started == 3)
-    assert time.monotonic() - began >= 0.35, "twice as long"
+    assert time.monotonic() - started_at >= 0.35, "twice as long"
 
 
 @pytest.mark.promise("children-as-they-are-needed")
@@ -226,13 +226,13 @@ def test_a_child_that_has_ended_is_no_zombie(rig: Rig) -> None:
 
 
 @pytest.mark.promise("children-find-the-application")
-def test_the_parent_says_first_what_no_list_of_processes_shows(rig: Rig, tmp_path: Path) -> None:
-    told = tmp_path / "told"
-    rig.script = f"open({str(told)!r}, 'wb').write(os.read(fd, 100)); begin(); os.read(fd, 1)"
+def test_ledger_url_is_sent_over_the_socket_instead_of_the_command_line(rig: Rig, tmp_path: Path) -> None:
+    received_file = tmp_path / "told"
+    rig.script = f"open({str(received_file)!r}, 'wb').write(os.read(fd, 100)); begin(); os.read(fd, 1)"
     children = rig(hello=b"postgresql://redrive:secret@db/shop\n")
     assert children.wanted()
     rig.begun(children)
-    assert told.read_bytes() == b"postgresql://redrive:secret@db/shop\n"
+    assert received_file.read_bytes() == b"postgresql://redrive:secret@db/shop\n"
 
 
 @pytest.mark.promise("children-end-with-their-work")
@@ -240,20 +240,20 @@ def test_children_drain_when_their_worker_does_and_are_killed_when_that_takes_to
     children = rig()
     assert children.wanted()
     rig.working(children)  # it has said all that it says: let go of, it only waits
-    (drains,) = children._children
+    (draining_child,) = children._children
     children.drain(60.0)
     children.close(60.0)
-    assert drains.process.returncode == 0
-    rig.script = STUBBORN
+    assert draining_child.process.returncode == 0
+    rig.script = IGNORES_DRAIN
     children = rig()
     assert children.wanted()
     rig.begun(children)
-    (stays,) = children._children
+    (stubborn_child,) = children._children
     children.drain(0.1)
     assert children.wanted()
     assert children.started == 1, "none is started any more"
     children.close(60.0)
-    assert stays.process.returncode == -9
+    assert stubborn_child.process.returncode == -9
 
 
 # --- where a child finds the application
@@ -269,14 +269,14 @@ def modules(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 
 @pytest.mark.promise("children-find-the-application")
-def test_an_application_is_found_where_it_was_made(modules: Path) -> None:
+def test_app_is_found_in_the_module_that_defines_it(modules: Path) -> None:
     """Not in the console that uses it: importing that would start another."""
     (modules / "solo_shop.py").write_text("class App: pass\napp = App()\n")
     (modules / "solo_console.py").write_text("from solo_shop import app as used\n")
     importlib.import_module("solo_console")
-    found = spec_of(sys.modules["solo_console"].used)
-    assert found is not None
-    assert (found.module, found.file, found.name) == ("solo_shop", None, "app")
+    spec = spec_of(sys.modules["solo_console"].used)
+    assert spec is not None
+    assert (spec.module, spec.file, spec.name) == ("solo_shop", None, "app")
     assert spec_of(object()) is None
 
 
@@ -294,27 +294,27 @@ def test_an_application_of_a_script_is_found_by_its_file_and_of_a_run_module_by_
     (tmp_path / "pack" / "__init__.py").touch()
     (tmp_path / "pack" / "runs.py").write_text(text)
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join([str(tmp_path), *filter(None, sys.path)])}
-    said = [
+    outputs = [
         subprocess.run([sys.executable, *run], cwd=tmp_path, env=environment, capture_output=True, text=True).stdout
         for run in (["my-script.py"], ["-m", "pack.runs"])
     ]
-    assert said == [f"None {os.path.realpath(tmp_path / 'my-script.py')} app\n", "pack.runs None app\n"]
+    assert outputs == [f"None {os.path.realpath(tmp_path / 'my-script.py')} app\n", "pack.runs None app\n"]
 
 
 @pytest.mark.promise("no-worker-in-a-child")
-def test_a_worker_cannot_be_begun_in_a_child(monkeypatch: pytest.MonkeyPatch) -> None:
-    solo.check_no_child()
-    monkeypatch.setattr(solo, "_child", type(solo._child)())
-    solo.be_a_child()
+def test_worker_cannot_start_in_a_child_process(monkeypatch: pytest.MonkeyPatch) -> None:
+    isolation.check_no_child()
+    monkeypatch.setattr(isolation, "_child", type(isolation._child)())
+    isolation.be_a_child()
     with pytest.raises(ConfigError, match="importing"):
-        solo.check_no_child()
+        isolation.check_no_child()
 
 
 # --- a worker that attempts it itself
 
 
 @pytest.mark.promise("gated-suspects-cost-little")
-def test_a_worker_that_found_nothing_to_attempt_alone_does_not_wait_for_quiet_at_once_again() -> None:
+def test_quiet_period_is_not_repeated_immediately_after_finding_no_isolated_work() -> None:
     now = 1000.0
     quiet = IdleBarrier(lambda: now)
     assert quiet.begin(30.0)

@@ -10,7 +10,7 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.acceptance.sql_rig import Ledger, opened
+from tests.acceptance.sql_rig import Ledger, open_sql_ledger
 from tests.services.process import wait_until
 
 from redrive import Policy, Redrive
@@ -20,19 +20,19 @@ from redrive.domain import identity
 
 @pytest.fixture
 def ledger(database: str) -> Iterator[Ledger]:
-    with opened(database) as made:
-        yield made
+    with open_sql_ledger(database) as opened_ledger:
+        yield opened_ledger
 
 
 @pytest.mark.promise("sql-functions")
-def test_a_job_is_created_found_again_and_executed(ledger: Ledger) -> None:
+def test_job_is_created_deduplicated_and_executed(ledger: Ledger) -> None:
     call = "SELECT delivery_id, decided FROM redrive.enqueue('job', %s, key => %s)"
-    made = ledger.row(call, '{"total": 12.50, "order": 7}', '["order", 7]')
-    assert made == (identity.to_text("dlv", identity.delivery_id("job", "default", ("order", 7))), "created")
-    assert ledger.row(call, '{"order":7,"total":12.5}', '["order",7]') == (made[0], "duplicate")
-    assert ledger.row(call, '{"order":7,"total":12.6}', '["order",7]') == (made[0], "conflict")
+    first_row = ledger.row(call, '{"total": 12.50, "order": 7}', '["order", 7]')
+    assert first_row == (identity.to_text("dlv", identity.delivery_id("job", "default", ("order", 7))), "created")
+    assert ledger.row(call, '{"order":7,"total":12.5}', '["order",7]') == (first_row[0], "duplicate")
+    assert ledger.row(call, '{"order":7,"total":12.6}', '["order",7]') == (first_row[0], "conflict")
     ledger.work()
-    assert ledger.ran == [(made[0], {"order": 7, "total": 12.5})]
+    assert ledger.ran == [(first_row[0], {"order": 7, "total": 12.5})]
     assert ledger.rows("SELECT decided, path, producer FROM redrive.repeat ORDER BY repeat") == [
         ("duplicate", "sql", "shop-frontend"),
         ("conflict", "sql", "shop-frontend"),
@@ -55,7 +55,7 @@ VALUES = [
 @pytest.mark.promise("sql-functions")
 @pytest.mark.parametrize("sql_first", [True, False])
 @pytest.mark.full_except("False")
-def test_python_and_sql_name_and_hash_the_same_work_alike(ledger: Ledger, sql_first: bool) -> None:
+def test_python_and_sql_compute_the_same_ids_and_payload_hashes(ledger: Ledger, sql_first: bool) -> None:
     def by_sql(n: int, value: object) -> tuple[Any, ...]:
         return ledger.row(
             "SELECT delivery_id, decided FROM redrive.enqueue('job', %s, key => %s, tenant => 'acme', scope => 'shop',"
@@ -79,15 +79,15 @@ def test_python_and_sql_name_and_hash_the_same_work_alike(ledger: Ledger, sql_fi
 
 
 @pytest.mark.promise("sql-functions")
-def test_python_and_sql_write_the_same_facts(ledger: Ledger) -> None:
-    named: dict[str, Any] = {"tenant": "acme", "scope": "shop", "destination": "bank"}
-    own = Policy(max_attempts=9, max_age=10**9)
-    ours = [
+def test_python_and_sql_store_the_same_delivery_fields(ledger: Ledger) -> None:
+    options: dict[str, Any] = {"tenant": "acme", "scope": "shop", "destination": "bank"}
+    policy = Policy(max_attempts=9, max_age=10**9)
+    python_jobs = [
         ledger.app.enqueue("job", {"a": 1}, key="p1"),
-        ledger.app.enqueue("job", {"a": 1}, key="p2", priority=0, delay=60, **named),
-        ledger.app.enqueue("job", {"a": 1}, key="p3", policy=own),
+        ledger.app.enqueue("job", {"a": 1}, key="p2", priority=0, delay=60, **options),
+        ledger.app.enqueue("job", {"a": 1}, key="p3", policy=policy),
     ]
-    theirs = [
+    sql_rows = [
         ledger.row("SELECT delivery_id, decided FROM redrive.enqueue('job', '{\"a\": 1}', key => '\"s1\"')"),
         ledger.row(
             "SELECT delivery_id, decided FROM redrive.enqueue('job', '{\"a\": 1}', key => '\"s2\"', tenant => 'acme',"
@@ -95,21 +95,21 @@ def test_python_and_sql_write_the_same_facts(ledger: Ledger) -> None:
         ),
         ledger.row(
             "SELECT delivery_id, decided FROM redrive.enqueue('job', '{\"a\": 1}', key => '\"s3\"', policy => %s)",
-            own.spec(),
+            policy.spec(),
         ),
     ]
-    for job, (delivery, decided) in zip(ours, theirs, strict=True):
+    for job, (delivery, decided) in zip(python_jobs, sql_rows, strict=True):
         assert decided == "created"
         assert ledger.facts(delivery) == ledger.facts(job.delivery_id)
     assert ledger.rows("SELECT key FROM redrive.delivery ORDER BY seq") == [
-        (f"{a}{n}",) for a in "ps" for n in (1, 2, 3)
+        (f"{prefix}{n}",) for prefix in "ps" for n in (1, 2, 3)
     ]
     specs = dict(ledger.rows("SELECT version, spec FROM redrive.policy"))
-    assert specs[own.version] == own.spec()
+    assert specs[policy.version] == policy.spec()
 
 
 @pytest.mark.promise("sql-functions")
-def test_when_it_is_due(ledger: Ledger) -> None:
+def test_at_and_delay_set_the_due_time(ledger: Ledger) -> None:
     at = datetime(2031, 5, 6, 7, 8, 9, 123457, tzinfo=UTC)
     delivery, _ = ledger.row("SELECT delivery_id, decided FROM redrive.enqueue('job', key => '1', at => %s)", at)
     due = "SELECT first_due_at, first_due_at - first_queued_at FROM redrive.delivery WHERE delivery_id = %s"
@@ -123,7 +123,7 @@ def test_when_it_is_due(ledger: Ledger) -> None:
 
 
 @pytest.mark.promise("sql-functions")
-def test_the_callers_transaction_decides(ledger: Ledger) -> None:
+def test_sql_enqueue_follows_the_callers_transaction(ledger: Ledger) -> None:
     ledger.conn.execute("CREATE TABLE orders (n integer)")
     with ledger.conn.transaction(force_rollback=True):
         ledger.conn.execute("INSERT INTO orders VALUES (1)")
@@ -145,11 +145,11 @@ def test_the_same_key_in_an_open_transaction_is_waited_for(
     ledger: Ledger, database: str, end: str, decided: str
 ) -> None:
     call = "SELECT decided FROM redrive.enqueue('job', '1', key => '1')"
-    with ThreadPoolExecutor(1) as pool, psycopg.connect(database, autocommit=True) as other:
+    with ThreadPoolExecutor(1) as pool, psycopg.connect(database, autocommit=True) as other_conn:
         ledger.conn.execute("BEGIN")
         assert ledger.row(call) == ("created",)
-        pid = other.info.backend_pid
-        later = pool.submit(lambda: other.execute(call).fetchall())
+        pid = other_conn.info.backend_pid
+        later = pool.submit(lambda: other_conn.execute(call).fetchall())
         with psycopg.connect(database, autocommit=True) as watcher:
             waits = "SELECT wait_event_type = 'Lock' FROM pg_stat_activity WHERE pid = %s"
             wait_until("the second one waits", lambda: watcher.execute(waits, [pid]).fetchone() == (True,))
@@ -205,16 +205,16 @@ def test_waking_the_workers_is_a_setting(ledger: Ledger, database: str) -> None:
             ledger.rows('SELECT * FROM redrive.enqueue_many(\'[{"handler": "job", "key": 3}]\')')
             ledger.row("SELECT * FROM redrive.publish('a', '1', '1')")
         ledger.conn.execute("NOTIFY redrive, 'last'")
-        heard = []
+        payloads = []
         for notice in listener.notifies(timeout=10):
-            heard.append(notice.payload)
+            payloads.append(notice.payload)
             if notice.payload == "last":
                 break
-        assert heard == ["", "last"]  # one for the transaction, none for the first enqueue
+        assert payloads == ["", "last"]  # one for the transaction, none for the first enqueue
 
 
 @pytest.mark.promise("sql-functions")
-def test_many_jobs_are_each_decided_on_their_own(ledger: Ledger) -> None:
+def test_enqueue_many_reports_a_decision_for_each_job(ledger: Ledger) -> None:
     ledger.app.enqueue("job", {"n": 1}, key=("old", 1))
     items: list[dict[str, Any]] = [
         {"handler": "job", "key": ["old", 1], "payload": {"n": 1}},
@@ -255,13 +255,13 @@ def test_many_jobs_are_each_decided_on_their_own(ledger: Ledger) -> None:
 
 
 @pytest.mark.promise("sql-functions")
-def test_a_large_batch_is_python_s_batch(ledger: Ledger) -> None:
+def test_python_deduplicates_a_large_batch_enqueued_by_sql(ledger: Ledger) -> None:
     specs = [JobSpec("job", {"n": n, "half": n / 2}, key=("b", n), tenant=f"t{n % 7}") for n in range(500)]
     items = [{"handler": "job", "payload": s.payload, "key": s.key, "tenant": s.tenant} for s in specs]
     rows = ledger.rows("SELECT n, delivery_id, decided FROM redrive.enqueue_many(%s)", json.dumps(items))
     assert [decided for _, _, decided in rows] == ["created"] * 500
-    again = ledger.app.enqueue_many(specs)
-    assert [(job.delivery_id, job.created) for job in again] == [(delivery, False) for _, delivery, _ in rows]
+    duplicates = ledger.app.enqueue_many(specs)
+    assert [(job.delivery_id, job.created) for job in duplicates] == [(delivery, False) for _, delivery, _ in rows]
 
 
 @pytest.mark.promise("sql-functions")

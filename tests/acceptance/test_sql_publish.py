@@ -10,7 +10,7 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from tests.acceptance.sql_rig import Ledger, opened, subscribe
+from tests.acceptance.sql_rig import Ledger, open_sql_ledger, subscribe
 from tests.services.postgres import PostgresServer
 
 from redrive import Conflict, Policy, Redrive
@@ -22,21 +22,21 @@ PAGE = Path(__file__).resolve().parents[2] / "docs" / "sql.md"
 
 @pytest.fixture
 def ledger(database: str) -> Iterator[Ledger]:
-    with opened(database) as made:
-        yield made
+    with open_sql_ledger(database) as opened_ledger:
+        yield opened_ledger
 
 
 @pytest.fixture(scope="module")
-def untouched(postgres: PostgresServer) -> Iterator[Ledger]:
+def empty_ledger(postgres: PostgresServer) -> Iterator[Ledger]:
     """One for the tests that write nothing."""
     name = postgres.create_database()
-    with opened(postgres.url(name)) as made:
-        yield made
+    with open_sql_ledger(postgres.url(name)) as opened_ledger:
+        yield opened_ledger
     postgres.drop_database(name)
 
 
 @pytest.mark.promise("sql-functions")
-def test_an_event_goes_to_who_subscribes_and_its_fan_out_is_frozen(ledger: Ledger) -> None:
+def test_event_goes_to_subscribers_and_its_fan_out_is_frozen(ledger: Ledger) -> None:
     first, second = subscribe(ledger, "a", "order.*"), subscribe(ledger, "b", "order.paid", "**")
     subscribe(ledger, "c", "user.*")
     subscribe(ledger, "other", "**", tenant="acme")
@@ -51,10 +51,10 @@ def test_an_event_goes_to_who_subscribes_and_its_fan_out_is_frozen(ledger: Ledge
     subscribe(ledger, "late", "**")
     assert ledger.row(call, '{"a":2,"b":1}', '"evt-1"') == (published, "duplicate", deliveries)
     assert ledger.row(call, '{"a":2,"b":2}', '"evt-1"')[1] == "conflict"
-    other = "SELECT decided FROM redrive.publish('order.sent', '{\"a\":2,\"b\":1}', '\"evt-1\"')"
-    assert ledger.row(other) == ("conflict",)
-    again = ledger.app.publish("order.paid", {"a": 2, "b": 1}, event_id="evt-1")
-    assert (again.event_id, again.created, list(again.deliveries)) == (published, False, deliveries)
+    other_type_call = "SELECT decided FROM redrive.publish('order.sent', '{\"a\":2,\"b\":1}', '\"evt-1\"')"
+    assert ledger.row(other_type_call) == ("conflict",)
+    duplicate = ledger.app.publish("order.paid", {"a": 2, "b": 1}, event_id="evt-1")
+    assert (duplicate.event_id, duplicate.created, list(duplicate.deliveries)) == (published, False, deliveries)
     with pytest.raises(Conflict):
         ledger.app.publish("order.paid", {}, event_id="evt-1")
     report = ledger.app.operations.verify()
@@ -69,10 +69,10 @@ def test_bytes_are_published_as_they_are(ledger: Ledger) -> None:
         " occurred_at => %s, tenant => 't', scope => 's')"
     )
     assert ledger.row(call, body, at)[1:] == ("created", [])
-    again = ledger.app.publish("a", body, event_id=1, tenant="t", scope="s", occurred_at=at)
-    assert not again.created
-    anything = "SELECT decided FROM redrive.publish('a', event_id => '2', body => %s, content_type => 'text/csv')"
-    assert ledger.row(anything, b"\xff\x00") == ("created",)
+    duplicate = ledger.app.publish("a", body, event_id=1, tenant="t", scope="s", occurred_at=at)
+    assert not duplicate.created
+    csv_call = "SELECT decided FROM redrive.publish('a', event_id => '2', body => %s, content_type => 'text/csv')"
+    assert ledger.row(csv_call, b"\xff\x00") == ("created",)
     assert not ledger.app.publish("a", b"\xff\x00", event_id=2, content_type="text/csv").created
     facts = "SELECT event_key, tenant, scope, payload, content_type, occurred_at FROM redrive.event ORDER BY event_seq"
     assert ledger.rows(facts) == [
@@ -82,7 +82,7 @@ def test_bytes_are_published_as_they_are(ledger: Ledger) -> None:
 
 
 @pytest.mark.promise("sql-functions")
-def test_many_events_are_each_decided_on_their_own(ledger: Ledger) -> None:
+def test_publish_many_reports_a_decision_for_each_event(ledger: Ledger) -> None:
     subscribe(ledger, "a", "order.*")
     events = [
         {"event_type": "order.paid", "payload": {"n": 1}, "event_id": "e1"},
@@ -163,13 +163,13 @@ BAD: list[tuple[str, str]] = [
 
 
 @pytest.mark.promise("sql-functions", "sql-bad-input")
-@pytest.mark.parametrize(("call", "says"), BAD)
-def test_bad_input_says_what_and_where(untouched: Ledger, call: str, says: str) -> None:
+@pytest.mark.parametrize(("call", "expected_message"), BAD)
+def test_invalid_input_error_names_the_problem(empty_ledger: Ledger, call: str, expected_message: str) -> None:
     with pytest.raises(psycopg.errors.InvalidParameterValue) as caught:
-        untouched.rows(f"SELECT * FROM redrive.{call}")
-    assert says in str(caught.value.diag.message_primary)
+        empty_ledger.rows(f"SELECT * FROM redrive.{call}")
+    assert expected_message in str(caught.value.diag.message_primary)
     assert str(caught.value.diag.message_primary).startswith("redrive: ")
-    assert untouched.count() == untouched.count("event") == 0
+    assert empty_ledger.count() == empty_ledger.count("event") == 0
 
 
 # --- the page -------------------------------------------------------------------------------------------
@@ -177,10 +177,10 @@ def test_bad_input_says_what_and_where(untouched: Ledger, call: str, says: str) 
 
 @pytest.mark.promise("sql-page-true")
 @pytest.mark.parametrize("name", ["enqueue", "enqueue_many", "publish", "publish_many", "run_schedule"])
-def test_the_page_shows_the_function_as_it_is(untouched: Ledger, name: str) -> None:
+def test_documented_signature_matches_the_function(empty_ledger: Ledger, name: str) -> None:
     block = re.search(rf"```\nredrive\.{name}\((.*?)\n\) RETURNS (.*?)\n```", PAGE.read_text("utf-8"), re.DOTALL)
     assert block is not None
-    arguments, result = untouched.row(
+    arguments, result = empty_ledger.row(
         "SELECT pg_get_function_arguments(p.oid), pg_get_function_result(p.oid) FROM pg_proc p"
         " WHERE p.pronamespace = 'redrive'::regnamespace AND p.proname = %s",
         name,
@@ -189,7 +189,7 @@ def test_the_page_shows_the_function_as_it_is(untouched: Ledger, name: str) -> N
     assert block[2] == result
 
 
-def test_the_page_s_first_example_works_on_a_new_ledger(database: str) -> None:
+def test_first_documented_example_works_on_a_new_ledger(database: str) -> None:
     example = re.findall(r"```sql\n(BEGIN;.*?COMMIT;)\n```", PAGE.read_text("utf-8"), re.DOTALL)[0]
     with Redrive(database, environment="shop") as app:
         app.init()
@@ -200,7 +200,7 @@ def test_the_page_s_first_example_works_on_a_new_ledger(database: str) -> None:
 
 
 @pytest.mark.promise("sql-page-true")
-def test_the_page_s_grants_are_enough_and_needed(ledger: Ledger, database: str) -> None:
+def test_documented_grants_are_necessary_and_sufficient(ledger: Ledger, database: str) -> None:
     grants, _ = re.findall(r"```sql\n(GRANT .*?)```", PAGE.read_text("utf-8"), re.DOTALL)  # and a worker's
     role = f"shop_{database.rpartition('/')[2]}"
     subscribe(ledger, "a", "**")
@@ -229,8 +229,8 @@ def test_the_page_s_grants_are_enough_and_needed(ledger: Ledger, database: str) 
             for decided in (True, False):
                 assert app.enqueue("job", 5, key=5, policy=Policy(), allow_unknown=True).created is decided
                 assert len(app.publish("a", 5, event_id="5").deliveries) == 1
-            with psycopg.connect(database.replace("postgres@", f"{role}@")) as own:
-                app.enqueue("job", 6, key=6, policy=Policy(), allow_unknown=True, connection=own)
+            with psycopg.connect(database.replace("postgres@", f"{role}@")) as role_conn:
+                app.enqueue("job", 6, key=6, policy=Policy(), allow_unknown=True, connection=role_conn)
             with pytest.raises(Conflict):
                 app.enqueue("job", 7, key=5, policy=Policy(), allow_unknown=True)
             with pytest.raises(LedgerError, match="permission denied") as caught:

@@ -10,7 +10,16 @@ from typing import Any
 
 import pytest
 from starlette.testclient import TestClient
-from tests.acceptance.engine_support import DEADLINE_S, FAST, drain, make, seen, tries, until, working
+from tests.acceptance.engine_support import (
+    DEADLINE_S,
+    FAST,
+    attempt_outcomes,
+    drain,
+    make_app,
+    running_worker,
+    show_delivery,
+    until,
+)
 
 from redrive import Context, Redrive
 from redrive.console import Console
@@ -24,14 +33,14 @@ from redrive.worker.settings import WorkerSettings
 def app(tmp_path: Path) -> Iterator[Redrive]:
     release = threading.Event()
     settings = WorkerSettings(slots=2, lease_s=2, reap_s=0.1, drain_s=0.1, poll_s=0.1, solo_children=0)
-    with make(tmp_path, worker=settings) as made:
+    with make_app(tmp_path, worker=settings) as application:
 
-        @made.handler("hangs", policy=FAST, timeout=0.05)
+        @application.handler("hangs", policy=FAST, timeout=0.05)
         def hangs(context: Context, payload: Any) -> None:
             release.wait()
 
-        made.handler("other")(lambda context, payload: None)
-        yield made
+        application.handler("other")(lambda context, payload: None)
+        yield application
         release.set()
 
 
@@ -41,10 +50,10 @@ def app(tmp_path: Path) -> Iterator[Redrive]:
 def test_run_ends_after_the_other_work(app: Redrive, until_idle: bool, concurrency: int) -> None:
     app.limits.set(Gate(GateKind.HANDLER, "hangs"), concurrency=concurrency)
     jobs = [app.enqueue("hangs", key=key) for key in range(4)]
-    other = app.enqueue("other", key=1)
+    other_job = app.enqueue("other", key=1)
     asyncio.run(asyncio.wait_for(app.work(until_idle=until_idle, burst=not until_idle), DEADLINE_S))
-    assert seen(app, other.delivery_id).disposition == "delivered"
-    assert {seen(app, job.delivery_id).disposition for job in jobs} == {"leased", "waiting"}
+    assert show_delivery(app, other_job.delivery_id).disposition == "delivered"
+    assert {show_delivery(app, job.delivery_id).disposition for job in jobs} == {"leased", "waiting"}
 
 
 def test_run_waits_for_a_handler_that_returns_within_the_drain_time(app: Redrive) -> None:
@@ -52,7 +61,7 @@ def test_run_waits_for_a_handler_that_returns_within_the_drain_time(app: Redrive
     app.handler("slow", policy=FAST, timeout=0.5)(lambda context, _: time.sleep(2 * (context.attempt == 1)))
     job = app.enqueue("slow", key=1)
     drain(app)
-    assert tries(app, job.delivery_id) == [("unknown", "handler_timeout"), ("delivered", "ok")]
+    assert attempt_outcomes(app, job.delivery_id) == [("unknown", "handler_timeout"), ("delivered", "ok")]
 
 
 def test_sandbox_names_the_stuck_handler(app: Redrive) -> None:
@@ -74,12 +83,12 @@ def test_other_work_continues_when_the_retry_after_a_restart_is_stuck(
         return sum(all(word in line for word in (job.delivery_id, "hangs", "stuck")) for line in caplog.messages)
 
     async def main() -> None:
-        async with working(app):
+        async with running_worker(app):
             await until(lambda: app.operations.status().stuck_handlers)
             assert 'redrive_stuck_attempts{handler="hangs"} 1' in ops.get("/metrics").text
-        async with working(app):
+        async with running_worker(app):
             await until(lambda: warnings() == 2)
-            other = app.enqueue("other", key=1)
-            await until(lambda: seen(app, other.delivery_id).disposition == "delivered")
+            other_job = app.enqueue("other", key=1)
+            await until(lambda: show_delivery(app, other_job.delivery_id).disposition == "delivered")
 
     asyncio.run(main())

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from starlette.testclient import TestClient
 from tests.acceptance.cli_rig import LOCAL, ok, receiver, run
-from tests.acceptance.console_rig import OWN
+from tests.acceptance.console_rig import SAME_ORIGIN
 from tests.unit.test_named_commands import ROOT, ROOT_COMMAND
 
 from redrive import Permanent, Redrive
@@ -26,7 +26,7 @@ SUGGESTION = re.compile(
     r"(?=$|[;),`]|(?<!\.)\. | +[(|>#]| &&|</code>)",
     re.MULTILINE,
 )
-HOLE = "1111"
+PLACEHOLDER = "1111"
 """Replaces the expressions in an f-string. It is valid both as text and as a number."""
 LONG_RUNNING = ("worker", "up", "console", "api", "relay", "demo")
 TENANT = "acme & co"
@@ -35,7 +35,7 @@ TENANT = "acme & co"
 def strings(node: ast.AST) -> Iterator[str]:
     """Yield a module's string literals, including help texts."""
     if isinstance(node, ast.JoinedStr):
-        yield "".join(str(part.value) if isinstance(part, ast.Constant) else HOLE for part in node.values)
+        yield "".join(str(part.value) if isinstance(part, ast.Constant) else PLACEHOLDER for part in node.values)
     elif isinstance(node, ast.Constant) and isinstance(node.value, str):
         yield node.value
     else:
@@ -58,17 +58,19 @@ def usage_error(line: str) -> str | None:
 
 def test_suggestions_in_the_source_parse() -> None:
     lines = {
-        found[1].removesuffix("."): path.name
+        match[1].removesuffix("."): path.name
         for path in (ROOT / "src").rglob("*.py")
         for text in strings(ast.parse(path.read_text()))
-        for found in SUGGESTION.finditer(text)
-        if found[0].startswith(": ")
+        for match in SUGGESTION.finditer(text)
+        if match[0].startswith(": ")
     }
     assert len(lines) > 100
     assert usage_error("destination test")
     assert usage_error("release halt --all")
     # An expression is a value, or it expands to options.
-    errors = {line: (name, usage_error(line)) for line, name in lines.items() if usage_error(line.replace(HOLE, ""))}
+    errors = {
+        line: (name, usage_error(line)) for line, name in lines.items() if usage_error(line.replace(PLACEHOLDER, ""))
+    }
     assert {line: error for line, error in errors.items() if error[1]} == {}
 
 
@@ -103,7 +105,7 @@ class Operator:
         assert "error:" not in result.err, result
         self.read(result.out + result.err)
 
-    def look_around(self, app: Redrive, browser: TestClient) -> None:
+    def inspect_everything(self, app: Redrive, browser: TestClient) -> None:
         """Read the status of the ledger and of every delivery, destination and replay."""
         for words in (["status"], ["why"], ["doctor"], ["dead", "count"], ["replay", "--tenant", TENANT]):
             self.run(*words)
@@ -112,10 +114,10 @@ class Operator:
             self.run("why", delivery.id)
             self.run("delivery", "show", delivery.id)
             paths.append(f"/deliveries/{delivery.id}")
-        for one in app.operations.destination_names():
-            self.run("why", one)
-            paths += [f"/destinations/{one}{page}" for page in ("", "/settings", "/remove")]
-            paths.append(f"/redrives/new?destination={one}")
+        for destination in app.operations.destination_names():
+            self.run("why", destination)
+            paths += [f"/destinations/{destination}{page}" for page in ("", "/settings", "/remove")]
+            paths.append(f"/redrives/new?destination={destination}")
         for plan in app.plans.list():
             self.run("release", "report", plan.id)
             paths.append(f"/redrives/{plan.id}")
@@ -129,9 +131,9 @@ class Operator:
 def test_suggestions_during_an_incident_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     operator, tenant, reason = Operator(), ("--tenant", TENANT), ("--reason", "incident")
-    with receiver() as far, Redrive("sqlite:///ledger.db", environment="test") as app:
+    with receiver() as server, Redrive("sqlite:///ledger.db", environment="test") as app:
         settings = 'ledger = "sqlite:///ledger.db"\nenvironment = "test"\n'
-        Path("redrive.toml").write_text(settings + LOCAL.format(port=far.port))
+        Path("redrive.toml").write_text(settings + LOCAL.format(port=server.port))
         ok("init")
 
         @app.handler("report")
@@ -140,11 +142,11 @@ def test_suggestions_during_an_incident_run(tmp_path: Path, monkeypatch: pytest.
 
         app.enqueue("report", key="1", tenant=TENANT)
         app.run(until_idle=True)
-        browser = TestClient(Console(app), headers=OWN)
+        browser = TestClient(Console(app), headers=SAME_ORIGIN)
         browser.post("/sign-in", data={"token": app.tokens.create("ada", Role.ADMIN)[0]})
         for owner in (TENANT, "zoe"):
-            operator.run("destination", "add", "crm", far.url("/crm"), "--allow-http", "--tenant", owner)
-        far.answers["/crm"] = 422
+            operator.run("destination", "add", "crm", server.url("/crm"), "--allow-http", "--tenant", owner)
+        server.answers["/crm"] = 422
         operator.run("publish", "order.paid", "{}", "--event-id", "1", *tenant)
         ok("worker", "--until-idle")
         for step in (
@@ -155,6 +157,6 @@ def test_suggestions_during_an_incident_run(tmp_path: Path, monkeypatch: pytest.
             ("destination", "remove", "crm", *tenant, *reason, "--yes"),
         ):
             operator.run(*step)
-            operator.look_around(app, browser)
+            operator.inspect_everything(app, browser)
     assert {line: error for line, error in operator.results.items() if error} == {}
     assert len(operator.results) > 25

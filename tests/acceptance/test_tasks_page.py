@@ -11,39 +11,39 @@ from redrive.testing import Sandbox
 
 def test_the_guide_runs(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    first, *others = examples("tasks")
+    first, *other_examples = examples("tasks")
     shop = {"__name__": "shop"}
     exec(first, shop)
     app, send_invoice = shop["app"], shop["send_invoice"]
-    with Sandbox(app) as box:
-        exec("\n".join(others), shop)
-        box.assert_enqueued(send_invoice, times=4)
-        box.assert_enqueued(send_invoice, {"invoice_id": shop["invoice_id"], "due": shop["due"]}, times=1)
+    with Sandbox(app) as sandbox:
+        exec("\n".join(other_examples), shop)
+        sandbox.assert_enqueued(send_invoice, times=4)
+        sandbox.assert_enqueued(send_invoice, {"invoice_id": shop["invoice_id"], "due": shop["due"]}, times=1)
         with pytest.raises(AssertionError):
-            box.assert_enqueued(send_invoice, {"invoice_id": shop["invoice_id"], "due": date.min})
-        assert len(box.deliveries(shop["charge"])) == 1
+            sandbox.assert_enqueued(send_invoice, {"invoice_id": shop["invoice_id"], "due": date.min})
+        assert len(sandbox.deliveries(shop["charge"])) == 1
         app.schedules.run("nightly-report")
         app.schedules.pause("nightly-report", reason="registered after the sandbox started")
-        box.drain()
+        sandbox.drain()
     output = capsys.readouterr().out
     assert [output.count(text) for text in ("Monday", "key dlv_", "days before 20")] == [4, 1, 1]
 
 
 def test_a_task_has_several_schedules_and_need_not_declare_due():
     app = Redrive(schedules={"monthly": {"cron": "@monthly", "handler": "daily", "payload": {"days": 30}}})
-    seen = []
+    received_days = []
 
     @app.schedule("weekly", cron="@weekly", payload={"days": 7})
     @app.schedule("daily", cron="@daily")
     @app.task(name="daily")
     def report(days: int = 1):
-        seen.append(days)
+        received_days.append(days)
 
     for options in ({"payload": {"days": "many"}}, {"payload": {"weeks": 1}}, {"timeout": 1}):
         with pytest.raises(ConfigError):
             app.schedule("invalid", every="1h", **options)(report)
-    with Sandbox(app) as box:
+    with Sandbox(app) as sandbox:
         for name in app.known_schedules:
             app.schedules.run(name)
-        box.drain()
-    assert sorted(seen) == [1, 7, 30]
+        sandbox.drain()
+    assert sorted(received_days) == [1, 7, 30]

@@ -25,29 +25,29 @@ Spans = Callable[[], list[ReadableSpan]]
 
 @pytest.fixture
 def provider() -> Iterator[TracerProvider]:
-    made = TracerProvider(shutdown_on_exit=False)
-    yield made
+    tracer_provider = TracerProvider(shutdown_on_exit=False)
+    yield tracer_provider
     tracing.disable()
-    made.shutdown()
+    tracer_provider.shutdown()
 
 
 @pytest.fixture
 def spans(provider: TracerProvider) -> Spans:
     """The spans that have ended since it was asked last, in the order of their beginning."""
-    kept = InMemorySpanExporter()
-    provider.add_span_processor(SimpleSpanProcessor(kept))
+    exporter = InMemorySpanExporter()
+    provider.add_span_processor(SimpleSpanProcessor(exporter))
     tracing.enable(provider)
 
     def ended() -> list[ReadableSpan]:
-        found = sorted(kept.get_finished_spans(), key=lambda span: span.start_time or 0)
-        kept.clear()
-        return found
+        finished_spans = sorted(exporter.get_finished_spans(), key=lambda span: span.start_time or 0)
+        exporter.clear()
+        return finished_spans
 
     return ended
 
 
 @pytest.fixture
-def far(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Receiver]:
+def endpoint(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Receiver]:
     """A receiver that a ledger in this folder has as a destination."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOOK_SECRET", SECRET)
@@ -63,13 +63,13 @@ def trace_of(delivery: str) -> int:
     return int.from_bytes(from_text("dlv", delivery))
 
 
-def said(span: ReadableSpan) -> dict[str, Any]:
+def attributes_of(span: ReadableSpan) -> dict[str, Any]:
     return dict(span.attributes or {})
 
 
 @pytest.mark.promise("traces-from-publish-to-request")
 def test_one_trace_goes_from_the_publish_to_the_receivers_request(
-    far: Receiver, spans: Spans, provider: TracerProvider
+    endpoint: Receiver, spans: Spans, provider: TracerProvider
 ) -> None:
     with provider.get_tracer("shop").start_as_current_span("checkout") as caller, Redrive() as app:
         (delivery,) = app.publish("order.paid", {"n": 1}, event_id="A-1").deliveries
@@ -85,39 +85,39 @@ def test_one_trace_goes_from_the_publish_to_the_receivers_request(
     assert [span.kind for span in (send, process, post)] == [SpanKind.PRODUCER, SpanKind.CONSUMER, SpanKind.CLIENT]
     assert {span.context.trace_id for span in (send, process, post)} == {trace_of(delivery)}
     assert send.parent is None
-    assert [said(span)["messaging.destination.name"] for span in (send, process)] == ["order.paid", "webhook"]
+    assert [attributes_of(span)["messaging.destination.name"] for span in (send, process)] == ["order.paid", "webhook"]
     assert (process.parent.span_id, post.parent.span_id) == (send.context.span_id, process.context.span_id)
-    ((_, headers, _),) = far.seen
+    ((_, headers, _),) = endpoint.seen
     assert headers["traceparent"] == f"00-{trace_of(delivery):032x}-{post.context.span_id:016x}-01"
     assert [link.context.trace_id for link in send.links] == [caller.get_span_context().trace_id]
     assert [link.context for link in checkout.links] == [send.context]
-    assert said(process)["messaging.message.id"] == delivery
-    assert said(post)["http.response.status_code"] == 200
+    assert attributes_of(process)["messaging.message.id"] == delivery
+    assert attributes_of(post)["http.response.status_code"] == 200
 
 
 @pytest.mark.promise("traces-link-replays")
-def test_what_comes_back_has_a_trace_of_its_own_linked_to_the_first(far: Receiver, spans: Spans) -> None:
-    far.answers["/hooks"] = 500
+def test_replay_starts_a_new_trace_linked_to_the_first(endpoint: Receiver, spans: Spans) -> None:
+    endpoint.answers["/hooks"] = 500
     delivery = ok("publish", "order.paid", "{}", "--event-id", "A-1", "-o", "json").json["deliveries"][0]
     ok("up", "--until-idle")
     first, failed, post = spans()
     assert failed.status.status_code is post.status.status_code is StatusCode.ERROR
-    assert said(post)["error.type"] == "http_5xx"
-    far.answers.clear()
+    assert attributes_of(post)["error.type"] == "http_5xx"
+    endpoint.answers.clear()
     assert run("replay", delivery, "--reason", "mended", "--yes", "--wait", "0s").code in (0, 8)
     ok("up", "--until-idle")
-    back, process, post = spans()
-    assert back.name == "replay"
-    assert said(back)["messaging.destination.name"] == "webhook"
-    assert back.parent is None
-    assert [link.context.span_id for link in back.links] == [first.context.span_id]
-    assert len({span.context.trace_id for span in (back, process, post)} - {first.context.trace_id}) == 1
-    assert process.parent.span_id == back.context.span_id
-    assert said(process)["redrive.generation"] == 1
+    replay_span, process, post = spans()
+    assert replay_span.name == "replay"
+    assert attributes_of(replay_span)["messaging.destination.name"] == "webhook"
+    assert replay_span.parent is None
+    assert [link.context.span_id for link in replay_span.links] == [first.context.span_id]
+    assert len({span.context.trace_id for span in (replay_span, process, post)} - {first.context.trace_id}) == 1
+    assert process.parent.span_id == replay_span.context.span_id
+    assert attributes_of(process)["redrive.generation"] == 1
 
 
 @pytest.mark.promise("traces-from-publish-to-request")
-def test_every_worker_samples_the_same_deliveries(far: Receiver, spans: Spans, provider: TracerProvider) -> None:
+def test_every_worker_samples_the_same_deliveries(endpoint: Receiver, spans: Spans, provider: TracerProvider) -> None:
     provider.sampler = ParentBased(TraceIdRatioBased(0.5))
     tracing.enable(provider)
     for number in range(20):
@@ -127,7 +127,7 @@ def test_every_worker_samples_the_same_deliveries(far: Receiver, spans: Spans, p
     tracing.enable(provider)  # as another process
     ok("up", "--until-idle")
     assert {span.context.trace_id for span in spans()} == sent
-    flags = [headers["traceparent"][-2:] for _, headers, _ in far.seen]
+    flags = [headers["traceparent"][-2:] for _, headers, _ in endpoint.seen]
     assert (flags.count("01"), len(flags)) == (len(sent), 20)
 
 
@@ -154,7 +154,7 @@ def test_a_handlers_own_spans_are_inside_its_attempt(
 
 
 @pytest.mark.promise("traces-are-an-extra")
-def test_without_opentelemetry_it_says_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_opentelemetry_error_says_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "opentelemetry.trace", None)
     with pytest.raises(ConfigError) as raised:
         tracing.enable()
@@ -163,9 +163,9 @@ def test_without_opentelemetry_it_says_what_to_install(monkeypatch: pytest.Monke
 
 
 @pytest.mark.promise("traces-are-an-extra")
-def test_opentelemetry_instrument_finds_it(provider: TracerProvider) -> None:
-    (found,) = entry_points(group="opentelemetry_instrumentor", name="redrive")
-    found.load()().instrument(skip_dep_check=True)
+def test_opentelemetry_instrumentor_entry_point_enables_tracing(provider: TracerProvider) -> None:
+    (entry_point,) = entry_points(group="opentelemetry_instrumentor", name="redrive")
+    entry_point.load()().instrument(skip_dep_check=True)
     assert tracing.active is not None
-    found.load()().uninstrument()
+    entry_point.load()().uninstrument()
     assert tracing.active is None

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from tests.acceptance.cli_rig import SECRET, ok, run
-from tests.acceptance.engine_support import Receiver, drain, rig, seen, settings, until, working
+from tests.acceptance.engine_support import Receiver, drain, rig, running_worker, settings, show_delivery, until
 
 from redrive import InvalidInput, Redrive, SigningSecret
 from redrive.domain.units import HOUR
@@ -33,11 +33,11 @@ def publish_and_assert_deferred(app: Redrive, receiver: Receiver) -> str:
     (delivery,) = app.publish("order.paid", 1, event_id=1).deliveries
 
     async def work() -> None:
-        async with working(app):
-            await until(lambda: seen(app, delivery).last_category is not None)
+        async with running_worker(app):
+            await until(lambda: show_delivery(app, delivery).last_category is not None)
 
     asyncio.run(work())
-    view = seen(app, delivery)
+    view = show_delivery(app, delivery)
     assert (view.disposition, view.attempt, view.last_category, receiver.got) == ("waiting", 0, "own_fault", [])
     return delivery
 

@@ -12,20 +12,20 @@ from typing import Any
 
 import pytest
 from tests.acceptance.engine_support import (
-    Got,
+    ReceivedRequest,
     Receiver,
     Reply,
     assert_verified,
-    dead,
+    attempt_outcomes,
+    dead_letters,
     drain,
-    make,
+    make_app,
     query,
     rig,
-    seen,
+    running_worker,
     settings,
-    tries,
+    show_delivery,
     until,
-    working,
 )
 
 from redrive import UNIQUE, Conflict, InvalidInput
@@ -35,7 +35,7 @@ from redrive.webhooks.publish import Event
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
 
-def plain(receiver: Receiver, path: str, **options: Any) -> DestinationSettings:
+def unsigned_settings(receiver: Receiver, path: str, **options: Any) -> DestinationSettings:
     return settings(receiver.url(path), secrets=(), **options)
 
 
@@ -53,48 +53,54 @@ def test_events_go_to_the_tenants_destinations_whose_filters_match(tmp_path: Pat
             "all": ("*",),
             "none": (),
         }.items():
-            app.destinations.add(name, plain(receiver, f"/{name}", event_types=filters))
-        app.destinations.add("other", plain(receiver, "/other"), tenant="acme")
+            app.destinations.add(name, unsigned_settings(receiver, f"/{name}", event_types=filters))
+        app.destinations.add("other", unsigned_settings(receiver, "/other"), tenant="acme")
         sent = {
             event: app.publish(event, {}, event_id=event) for event in ("order.paid", "order.paid.late", "user.created")
         }
-        theirs = app.publish("order.paid", {}, event_id="order.paid", tenant="acme")
+        acme_event = app.publish("order.paid", {}, event_id="order.paid", tenant="acme")
         drain(app)
-        got = {
-            event: sorted(g.path[1:] for g in receiver.got if g.headers["redrive-event-id"] == made.event_id)
-            for event, made in sent.items()
+        paths_by_event = {
+            event: sorted(
+                request.path[1:]
+                for request in receiver.got
+                if request.headers["redrive-event-id"] == publication.event_id
+            )
+            for event, publication in sent.items()
         }
-        assert got == {
+        assert paths_by_event == {
             "order.paid": ["all", "deep", "exact", "none", "star"],
             "order.paid.late": ["all", "deep", "none", "two"],
             "user.created": ["all", "none", "two"],
         }
-        assert [g.path for g in receiver.got if g.headers["redrive-event-id"] == theirs.event_id] == ["/other"]
+        assert [
+            request.path for request in receiver.got if request.headers["redrive-event-id"] == acme_event.event_id
+        ] == ["/other"]
         assert_verified(app)
 
 
 @pytest.mark.promise("fanout-frozen")
 def test_the_fan_out_is_frozen_at_the_first_publish(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
-        app.destinations.add("early", plain(receiver, "/early"))
+        app.destinations.add("early", unsigned_settings(receiver, "/early"))
         first = app.publish("order.paid", {"n": 1}, event_id=1)
-        app.destinations.add("late", plain(receiver, "/late"))
-        again = app.publish("order.paid", {"n": 1}, event_id=1)
-        assert (first.created, again.created) == (True, False)
-        assert again.event_id == first.event_id
-        assert again.deliveries == first.deliveries
+        app.destinations.add("late", unsigned_settings(receiver, "/late"))
+        duplicate = app.publish("order.paid", {"n": 1}, event_id=1)
+        assert (first.created, duplicate.created) == (True, False)
+        assert duplicate.event_id == first.event_id
+        assert duplicate.deliveries == first.deliveries
         assert len(app.publish("order.paid", {"n": 1}, event_id=2).deliveries) == 2
         drain(app)
-        assert sorted(got.path for got in receiver.got) == ["/early", "/early", "/late"]
+        assert sorted(request.path for request in receiver.got) == ["/early", "/early", "/late"]
         assert_verified(app)
 
 
 @pytest.mark.promise("identity-conflict")
 @pytest.mark.parametrize("change", ["payload", "type", "content type"])
 @pytest.mark.full_except("payload")
-def test_the_same_event_id_with_something_else_is_a_conflict(tmp_path: Path, change: str) -> None:
+def test_same_event_id_with_different_content_is_a_conflict(tmp_path: Path, change: str) -> None:
     with rig(tmp_path) as (app, receiver):
-        app.destinations.add("a", plain(receiver, "/a"))
+        app.destinations.add("a", unsigned_settings(receiver, "/a"))
         app.publish("order.paid", {"n": 1}, event_id=1)
         event = {
             "payload": Event("order.paid", {"n": 2}, 1),
@@ -107,16 +113,16 @@ def test_the_same_event_id_with_something_else_is_a_conflict(tmp_path: Path, cha
         assert query(app, "SELECT count(*) FROM event") == [(1,)]
         assert query(app, "SELECT decided FROM repeat") == [("conflict",)]
         drain(app)
-        assert [got.body for got in receiver.got] == [b'{"n":1}']
+        assert [request.body for request in receiver.got] == [b'{"n":1}']
         assert_verified(app)
 
 
 @pytest.mark.promise("fanout-frozen")
-def test_an_event_that_nobody_wants_is_kept_and_known_again(tmp_path: Path) -> None:
-    with make(tmp_path) as app:
-        first, again = (app.publish("order.paid", {"n": 1}, event_id=1) for _ in range(2))
+def test_event_without_subscribers_is_stored_and_deduplicated(tmp_path: Path) -> None:
+    with make_app(tmp_path) as app:
+        first, duplicate = (app.publish("order.paid", {"n": 1}, event_id=1) for _ in range(2))
         assert (first.created, first.deliveries) == (True, ())
-        assert (again.created, again.deliveries) == (False, ())
+        assert (duplicate.created, duplicate.deliveries) == (False, ())
         with pytest.raises(Conflict):
             app.publish("order.paid", {"n": 2}, event_id=1)
         assert query(app, "SELECT count(*), max(fan_out) FROM event") == [(1, 0)]
@@ -126,35 +132,37 @@ def test_an_event_that_nobody_wants_is_kept_and_known_again(tmp_path: Path) -> N
 @pytest.mark.promise("publish-atomic")
 def test_publish_many_accepts_all_or_nothing(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
-        app.destinations.add("a", plain(receiver, "/a"))
+        app.destinations.add("a", unsigned_settings(receiver, "/a"))
         with pytest.raises(InvalidInput):
             app.publish_many([Event("order.paid", 1, 1), Event("order paid", 1, 2)])
         assert query(app, "SELECT count(*) FROM event") == [(0,)]
-        made = app.publish_many([Event("order.paid", 1, 1), Event("order.paid", 1, UNIQUE), Event("order.paid", 1, 1)])
-        assert [item.created for item in made] == [True, True, False]
-        assert made[0].deliveries == made[2].deliveries
+        publications = app.publish_many(
+            [Event("order.paid", 1, 1), Event("order.paid", 1, UNIQUE), Event("order.paid", 1, 1)]
+        )
+        assert [publication.created for publication in publications] == [True, True, False]
+        assert publications[0].deliveries == publications[2].deliveries
 
 
 @pytest.mark.promise("job-scope")
-def test_a_destinations_scope_is_the_deliverys_unless_the_event_names_one(tmp_path: Path) -> None:
+def test_delivery_inherits_the_destination_scope_unless_the_event_sets_one(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
-        app.destinations.add("a", plain(receiver, "/a", scope="shop-1"))
-        one = app.publish("order.paid", 1, event_id=1).deliveries[0]
-        two = app.publish("order.paid", 1, event_id=2, scope="shop-2").deliveries[0]
-        assert [seen(app, one).scope, seen(app, two).scope] == ["shop-1", "shop-2"]
+        app.destinations.add("a", unsigned_settings(receiver, "/a", scope="shop-1"))
+        first_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
+        second_id = app.publish("order.paid", 1, event_id=2, scope="shop-2").deliveries[0]
+        assert [show_delivery(app, first_id).scope, show_delivery(app, second_id).scope] == ["shop-1", "shop-2"]
 
 
 @pytest.mark.promise("duplicates-none-without-faults")
 def test_many_tasks_publish_one_event_once(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
-        app.destinations.add("a", plain(receiver, "/a"))
+        app.destinations.add("a", unsigned_settings(receiver, "/a"))
 
         async def main() -> list[Any]:
             return await asyncio.gather(*(app.publish_async("order.paid", {"n": 1}, event_id=1) for _ in range(40)))
 
-        made = asyncio.run(main())
-        assert sum(item.created for item in made) == 1
-        assert len({item.deliveries for item in made}) == 1
+        publications = asyncio.run(main())
+        assert sum(publication.created for publication in publications) == 1
+        assert len({publication.deliveries for publication in publications}) == 1
         drain(app)
         assert len(receiver.got) == 1
 
@@ -165,48 +173,48 @@ def test_many_tasks_publish_one_event_once(tmp_path: Path) -> None:
 @pytest.mark.promise("disabled-parked", "disabled-held")
 def test_a_disabled_destinations_events_are_held_and_released_by_enable(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
-        app.destinations.add("a", plain(receiver, "/a"))
-        waiting = app.publish("order.paid", 1, event_id="before").deliveries[0]
+        app.destinations.add("a", unsigned_settings(receiver, "/a"))
+        waiting_id = app.publish("order.paid", 1, event_id="before").deliveries[0]
         assert app.destinations.disable("a", reason="maintenance") == 1
-        born = app.publish("order.paid", 1, event_id="while").deliveries[0]
-        assert seen(app, born).hold == "destination_disabled"  # before any worker has looked
+        held_id = app.publish("order.paid", 1, event_id="while").deliveries[0]
+        assert show_delivery(app, held_id).hold == "destination_disabled"  # before any worker has looked
         drain(app)
-        for one in (waiting, born):
-            view = seen(app, one)
+        for delivery_id in (waiting_id, held_id):
+            view = show_delivery(app, delivery_id)
             assert (view.disposition, view.hold, view.attempt, view.fence) == ("waiting", "destination_disabled", 0, 0)
         assert receiver.connections == 0
         assert app.operations.status().held.count == 2
         assert_verified(app)
         assert app.destinations.enable("a") == 2
         drain(app)
-        assert {got.delivery for got in receiver.got} == {waiting, born}
+        assert {request.delivery for request in receiver.got} == {waiting_id, held_id}
         assert_verified(app)
 
 
 @pytest.mark.promise("disabled-parked")
-def test_a_worker_that_meets_a_disabled_destination_gives_the_lease_back_and_holds(tmp_path: Path) -> None:
+def test_worker_releases_the_lease_and_holds_when_the_destination_is_disabled(tmp_path: Path) -> None:
     """Disabled after the claim, or by a crash between marking and holding: the row itself is not held yet."""
     with rig(tmp_path) as (app, receiver):
-        app.destinations.add("a", plain(receiver, "/a"))
-        one = app.publish("order.paid", 1, event_id=1).deliveries[0]
+        app.destinations.add("a", unsigned_settings(receiver, "/a"))
+        first_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
 
         async def main() -> None:
-            async with working(app):
+            async with running_worker(app):
                 # The start's repair is over; now only the registry says so.
                 await until(lambda: app.operations.status().workers)
-                await until(lambda: seen(app, one).disposition == "delivered")
+                await until(lambda: show_delivery(app, first_id).disposition == "delivered")
                 with contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
                     conn.execute("UPDATE destination SET enabled = 0")
                     conn.execute("UPDATE ledger SET registry = registry + 1")
                     conn.commit()
                 await asyncio.sleep(STALE_S + 0.05)
-                two = app.publish("order.paid", 1, event_id=2).deliveries[0]
+                second_id = app.publish("order.paid", 1, event_id=2).deliveries[0]
                 with contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
                     conn.execute("UPDATE delivery_state SET hold = 0 WHERE disposition = 0")
                     conn.commit()
-                await until(lambda: seen(app, two).fence == 1)
-                await until(lambda: seen(app, two).hold == "destination_disabled")
-                view = seen(app, two)
+                await until(lambda: show_delivery(app, second_id).fence == 1)
+                await until(lambda: show_delivery(app, second_id).hold == "destination_disabled")
+                view = show_delivery(app, second_id)
                 assert (view.disposition, view.attempt, view.deferrals) == ("waiting", 0, 1)
 
         asyncio.run(main())
@@ -217,10 +225,10 @@ def test_a_worker_that_meets_a_disabled_destination_gives_the_lease_back_and_hol
 @pytest.mark.full
 def test_an_event_published_right_after_enable_is_not_held_by_a_workers_older_view(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
-        app.destinations.add("a", plain(receiver, "/a"))
+        app.destinations.add("a", unsigned_settings(receiver, "/a"))
 
         async def main() -> None:
-            async with working(app):
+            async with running_worker(app):
                 for turn in range(3):
                     await asyncio.to_thread(app.destinations.disable, "a", reason="test")
                     await asyncio.sleep(STALE_S + 0.05)
@@ -229,11 +237,13 @@ def test_an_event_published_right_after_enable_is_not_held_by_a_workers_older_vi
                         held = app.publish("order.paid", 1, event_id=("held", turn)).deliveries[0]
                         conn.execute("UPDATE delivery_state SET hold = 0 WHERE disposition = 0")
                         conn.commit()
-                    await until(lambda held=held: seen(app, held).deferrals == 1)  # type: ignore[misc]
+                    await until(lambda held=held: show_delivery(app, held).deferrals == 1)  # type: ignore[misc]
                     await asyncio.to_thread(app.destinations.enable, "a")
                     fresh = app.publish("order.paid", 1, event_id=("fresh", turn)).deliveries[0]
-                    for one in (held, fresh):
-                        await until(lambda one=one: seen(app, one).disposition == "delivered")  # type: ignore[misc]
+                    for delivery_id in (held, fresh):
+                        await until(
+                            lambda delivery_id=delivery_id: show_delivery(app, delivery_id).disposition == "delivered"
+                        )  # type: ignore[misc]
 
         asyncio.run(main())
         assert len(receiver.got) == 6
@@ -241,42 +251,51 @@ def test_an_event_published_right_after_enable_is_not_held_by_a_workers_older_vi
 
 
 @pytest.mark.promise("disabled-parked", "worker-start-is-cheap")
-def test_a_worker_that_starts_finishes_what_a_crash_left_half_done(tmp_path: Path) -> None:
+def test_worker_startup_reconciles_holds_left_by_a_crash(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
-        app.destinations.add("off", plain(receiver, "/off"))
-        app.destinations.add("on", plain(receiver, "/on"))
-        made = app.publish("order.paid", 1, event_id=1).deliveries
+        app.destinations.add("off", unsigned_settings(receiver, "/off"))
+        app.destinations.add("on", unsigned_settings(receiver, "/on"))
+        delivery_ids = app.publish("order.paid", 1, event_id=1).deliveries
         app.destinations.disable("on", reason="test")
         with contextlib.closing(sqlite3.connect(app.ledger.path)) as conn:
             # As after a death between the registry's change and the rows'.
             conn.execute("UPDATE destination SET enabled = (name = 'on')")
             conn.commit()
         drain(app)
-        assert [got.path for got in receiver.got] == ["/on"]
-        assert sorted(str(seen(app, one).hold) for one in made) == ["None", "destination_disabled"]
+        assert [request.path for request in receiver.got] == ["/on"]
+        assert sorted(str(show_delivery(app, delivery_id).hold) for delivery_id in delivery_ids) == [
+            "None",
+            "destination_disabled",
+        ]
         assert_verified(app)
 
 
 @pytest.mark.promise("gone-disables")
 def test_410_disables_the_destination_holds_the_rest_and_is_one_dead_letter(tmp_path: Path) -> None:
-    def answer(got: Got, number: int) -> Reply:
+    def respond(request: ReceivedRequest, number: int) -> Reply:
         return 410
 
     from redrive.worker.settings import WorkerSettings
 
-    with rig(tmp_path, answer, worker=WorkerSettings(slots=1)) as (app, receiver):
-        app.destinations.add("a", plain(receiver, "/a"))
-        app.destinations.add("b", plain(receiver, "/b", overrides=(("410", "delivered"),)))
-        made = [app.publish("order.paid", n, event_id=n) for n in range(4)]
+    with rig(tmp_path, respond, worker=WorkerSettings(slots=1)) as (app, receiver):
+        app.destinations.add("a", unsigned_settings(receiver, "/a"))
+        app.destinations.add("b", unsigned_settings(receiver, "/b", overrides=(("410", "delivered"),)))
+        publications = [app.publish("order.paid", n, event_id=n) for n in range(4)]
         drain(app)
-        a = app.destinations.get("a")
-        assert (a.enabled, a.disabled_why) == (False, "410 Gone")
+        destination = app.destinations.get("a")
+        assert (destination.enabled, destination.disabled_why) == (False, "410 Gone")
         assert app.destinations.get("b").enabled
         assert len(receiver.to("/a")) == 1
         assert len(receiver.to("/b")) == 4
-        (letter,) = dead(app)
-        assert (letter.cause, letter.category, letter.destination) == ("permanent", "gone", a.destination_id)
-        views = [seen(app, one) for item in made for one in item.deliveries]
+        (dead_letter,) = dead_letters(app)
+        assert (dead_letter.cause, dead_letter.category, dead_letter.destination) == (
+            "permanent",
+            "gone",
+            destination.destination_id,
+        )
+        views = [
+            show_delivery(app, delivery_id) for publication in publications for delivery_id in publication.deliveries
+        ]
         assert sum(view.hold == "destination_disabled" for view in views) == 3
         assert query(app, "SELECT action, reason FROM audit WHERE action LIKE '%disable'") == [
             ("destination.disable", "410 Gone")
@@ -285,23 +304,23 @@ def test_410_disables_the_destination_holds_the_rest_and_is_one_dead_letter(tmp_
 
 
 @pytest.mark.promise("disabled-held")
-def test_held_work_ends_with_its_age(tmp_path: Path) -> None:
+def test_held_delivery_is_dead_lettered_at_max_age(tmp_path: Path) -> None:
     from tests.acceptance.engine_support import ManualClock
 
     clock = ManualClock()
     with rig(tmp_path, clock=clock) as (app, receiver):
-        app.destinations.add("a", plain(receiver, "/a"))
+        app.destinations.add("a", unsigned_settings(receiver, "/a"))
         app.destinations.disable("a", reason="test")
         app.publish("order.paid", 1, event_id=1)
         clock.advance(4 * 86_400)
 
         async def main() -> None:
-            async with working(app):
-                await until(lambda: dead(app))
+            async with running_worker(app):
+                await until(lambda: dead_letters(app))
 
         asyncio.run(main())
-        (letter,) = dead(app)
-        assert (letter.cause, letter.category) == ("age_exhausted", "destination_disabled")
+        (dead_letter,) = dead_letters(app)
+        assert (dead_letter.cause, dead_letter.category) == ("age_exhausted", "destination_disabled")
         assert receiver.connections == 0
 
 
@@ -314,7 +333,7 @@ def test_held_work_ends_with_its_age(tmp_path: Path) -> None:
     ["", "order paid", "order..paid", ".order", "order.", "order.*", "ördér", "a\r\nb", "x" * 500, None, 7],
 )
 def test_bad_event_types_are_refused(tmp_path: Path, event_type: Any) -> None:
-    with make(tmp_path) as app, pytest.raises(InvalidInput) as caught:
+    with make_app(tmp_path) as app, pytest.raises(InvalidInput) as caught:
         app.publish(event_type, {}, event_id=1)
     assert caught.value.param == "event_type"
 
@@ -337,7 +356,7 @@ def test_bad_event_types_are_refused(tmp_path: Path, event_type: Any) -> None:
     ids=str,
 )
 def test_bad_arguments_are_refused_and_store_nothing(tmp_path: Path, options: dict[str, Any], param: str) -> None:
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
         with pytest.raises(InvalidInput) as caught:
             app.publish("order.paid", {}, **{"event_id": 1, **options})
         assert caught.value.param == param
@@ -350,8 +369,8 @@ def test_bad_arguments_are_refused_and_store_nothing(tmp_path: Path, options: di
     [math.nan, {"a": "\ud800"}, b'{"a": NaN}', b"{", b"\xff", '{"a": "\\ud800"}', b"1e999", b"", "\ud800"],
     ids=repr,
 )
-def test_what_is_not_json_is_not_published_as_json(tmp_path: Path, payload: Any) -> None:
-    with make(tmp_path) as app:
+def test_invalid_json_payload_is_rejected(tmp_path: Path, payload: Any) -> None:
+    with make_app(tmp_path) as app:
         with pytest.raises(InvalidInput) as caught:
             app.publish("order.paid", payload, event_id=1)
         assert caught.value.param == "payload"
@@ -360,7 +379,7 @@ def test_what_is_not_json_is_not_published_as_json(tmp_path: Path, payload: Any)
 
 @pytest.mark.promise("payload-limit")
 def test_a_payload_over_the_limit_is_refused(tmp_path: Path) -> None:
-    with make(tmp_path, max_payload_bytes=10) as app:
+    with make_app(tmp_path, max_payload_bytes=10) as app:
         app.publish("order.paid", b'"12345678"', event_id=1)
         with pytest.raises(PayloadTooLarge):
             app.publish("order.paid", b'"123456789"', event_id=2)
@@ -387,10 +406,10 @@ def test_forbidden_addresses_are_refused_when_a_destination_is_made(tmp_path: Pa
 
     with Receiver() as receiver:
         policy = AddressPolicy.build([], [443, receiver.port], allow_http="example" not in url)
-        with make(tmp_path, address_policy=policy) as app:
-            given = settings(url.format(port=receiver.port), secrets=())
+        with make_app(tmp_path, address_policy=policy) as app:
+            destination_settings = settings(url.format(port=receiver.port), secrets=())
             with pytest.raises(ForbiddenAddress) as caught:
-                app.destinations.add("a", given)
+                app.destinations.add("a", destination_settings)
             assert caught.value.param == "url"
             assert query(app, "SELECT count(*) FROM destination") == [(0,)]
         assert receiver.connections == 0
@@ -428,15 +447,15 @@ def test_bad_destinations_are_refused(options: dict[str, Any]) -> None:
     assert "abcdefabcdef" not in str(caught.value)
 
 
-def test_names_of_destinations(tmp_path: Path) -> None:
+def test_destination_names_are_validated_and_unique_per_tenant(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
-        app.destinations.add("a", plain(receiver, "/a"))
+        app.destinations.add("a", unsigned_settings(receiver, "/a"))
         with pytest.raises(Conflict):
-            app.destinations.add("a", plain(receiver, "/b"))
-        app.destinations.add("a", plain(receiver, "/b"), tenant="other")
+            app.destinations.add("a", unsigned_settings(receiver, "/b"))
+        app.destinations.add("a", unsigned_settings(receiver, "/b"), tenant="other")
         for bad in ("", "a b", "a\n"):
             with pytest.raises(InvalidInput):
-                app.destinations.add(bad, plain(receiver, "/b"))
+                app.destinations.add(bad, unsigned_settings(receiver, "/b"))
         with pytest.raises(NotFound):
             app.destinations.disable("nobody", reason="test")
         for blank in ("", " ", "\n\t"):
@@ -451,17 +470,17 @@ def test_names_of_destinations(tmp_path: Path) -> None:
 @pytest.mark.promise("identity-destination-by-id")
 def test_a_change_of_url_keeps_the_identity_of_deliveries(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
-        made = app.destinations.add("a", plain(receiver, "/old"))
-        one = app.publish("order.paid", 1, event_id=1).deliveries
-        app.destinations.update("a", plain(receiver, "/new"))
-        assert app.destinations.get("a").destination_id == made.destination_id
-        assert app.publish("order.paid", 1, event_id=1).deliveries == one
+        destination = app.destinations.add("a", unsigned_settings(receiver, "/old"))
+        delivery_ids = app.publish("order.paid", 1, event_id=1).deliveries
+        app.destinations.update("a", unsigned_settings(receiver, "/new"))
+        assert app.destinations.get("a").destination_id == destination.destination_id
+        assert app.publish("order.paid", 1, event_id=1).deliveries == delivery_ids
         drain(app)
-        assert [got.path for got in receiver.got] == ["/new"]
-        assert tries(app, one[0]) == [("delivered", "ok")]
+        assert [request.path for request in receiver.got] == ["/new"]
+        assert attempt_outcomes(app, delivery_ids[0]) == [("delivered", "ok")]
 
 
-def test_publishing_writes_when_it_happened(tmp_path: Path) -> None:
-    with make(tmp_path) as app:
+def test_publish_stores_occurred_at(tmp_path: Path) -> None:
+    with make_app(tmp_path) as app:
         app.publish("order.paid", 1, event_id=1, occurred_at=datetime(2026, 8, 21, 2, tzinfo=UTC))
         assert query(app, "SELECT occurred_at FROM event") == [(1_787_277_600_000_000,)]

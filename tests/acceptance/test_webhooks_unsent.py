@@ -12,23 +12,23 @@ from typing import Any
 
 import pytest
 from tests.acceptance.engine_support import (
-    HOOKS,
+    HOOK_POLICY,
     FastClock,
-    Got,
+    ReceivedRequest,
     Receiver,
     Reply,
     assert_verified,
+    attempt_outcomes,
     attempts,
-    dead,
+    dead_letters,
     drain,
-    make,
-    opened,
+    loopback_policy,
+    make_app,
     rig,
-    seen,
+    running_worker,
     settings,
-    tries,
+    show_delivery,
     until,
-    working,
 )
 
 from redrive.webhooks.guard import AddressPolicy
@@ -37,135 +37,141 @@ from redrive.webhooks.settings import DestinationSettings
 from redrive.worker.settings import WorkerSettings
 
 
-def plain(receiver: Receiver, path: str = "/a", **options: Any) -> DestinationSettings:
+def unsigned_settings(receiver: Receiver, path: str = "/a", **options: Any) -> DestinationSettings:
     return settings(receiver.url(path), secrets=(), **options)
 
 
-def sequence(*replies: Reply) -> Callable[[Got, int], Reply]:
+def reply_sequence(*replies: Reply) -> Callable[[ReceivedRequest, int], Reply]:
     """The n-th request gets the n-th reply, later ones the last."""
-    return lambda got, number: replies[min(number, len(replies)) - 1]
+    return lambda request, number: replies[min(number, len(replies)) - 1]
 
 
 @pytest.mark.promise("publish-schema")
-def test_a_payload_that_its_schema_refuses_never_leaves(tmp_path: Path) -> None:
+def test_payload_that_fails_its_schema_is_never_sent(tmp_path: Path) -> None:
     schema = {"type": "object", "required": ["n"], "properties": {"n": {"type": "integer"}}}
     with rig(tmp_path) as (app, receiver):
-        app.destinations.add("a", plain(receiver))
+        app.destinations.add("a", unsigned_settings(receiver))
         app.destinations.set_schema("order.paid", schema)
         bad = [
             app.publish("order.paid", payload, event_id=str(payload)).deliveries[0] for payload in ({}, {"n": "1"}, [1])
         ]
         good = app.publish("order.paid", {"n": 1}, event_id="good").deliveries[0]
-        other = app.publish("order.lost", {}, event_id="other").deliveries[0]
+        schemaless = app.publish("order.lost", {}, event_id="other").deliveries[0]
         drain(app)
-        assert Counter(got.delivery for got in receiver.got) == {good: 1, other: 1}
-        for one in bad:
-            assert tries(app, one) == [("permanent", "payload_invalid")]
-        assert {(letter.cause, letter.category) for letter in dead(app)} == {("permanent", "payload_invalid")}
+        assert Counter(request.delivery for request in receiver.got) == {good: 1, schemaless: 1}
+        for delivery_id in bad:
+            assert attempt_outcomes(app, delivery_id) == [("permanent", "payload_invalid")]
+        assert {(dead_letter.cause, dead_letter.category) for dead_letter in dead_letters(app)} == {
+            ("permanent", "payload_invalid")
+        }
         assert_verified(app)
 
 
 @pytest.mark.promise("guard-create-and-dial")
-def test_a_name_that_leads_to_a_forbidden_address_is_quarantined_without_a_connection(
+def test_host_resolving_to_a_forbidden_address_is_dead_lettered_without_connecting(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    asked: list[str] = []
+    resolved_hosts: list[str] = []
     real = socket.getaddrinfo
 
-    def lookup(host: Any, port: Any, *rest: Any, **more: Any) -> Any:
-        asked.append(str(host))
-        return real("127.0.0.1", port, *rest, **more)
+    def lookup(host: Any, port: Any, *args: Any, **kwargs: Any) -> Any:
+        resolved_hosts.append(str(host))
+        return real("127.0.0.1", port, *args, **kwargs)
 
     monkeypatch.setattr(socket, "getaddrinfo", lookup)
     with Receiver() as receiver:
         closed = AddressPolicy.build([], [receiver.port], True)
-        with make(tmp_path, address_policy=closed) as app:
+        with make_app(tmp_path, address_policy=closed) as app:
             app.destinations.add("a", settings(f"http://hooks.example.com:{receiver.port}/", secrets=()))
-            one = app.publish("order.paid", 1, event_id=1).deliveries[0]
+            delivery_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
             drain(app)
-            assert tries(app, one) == [("permanent", "forbidden_address")]
-            assert [(letter.cause, letter.category) for letter in dead(app)] == [("permanent", "forbidden_address")]
+            assert attempt_outcomes(app, delivery_id) == [("permanent", "forbidden_address")]
+            assert [(dead_letter.cause, dead_letter.category) for dead_letter in dead_letters(app)] == [
+                ("permanent", "forbidden_address")
+            ]
             assert_verified(app)
         assert receiver.connections == 0
-    assert any("hooks.example.com" in host for host in asked)
+    assert any("hooks.example.com" in host for host in resolved_hosts)
 
 
 @pytest.mark.promise("local-names")
 @pytest.mark.parametrize("name", ["host.docker.internal", "billing.shop", "db.local"])
 @pytest.mark.parametrize("private", [True, False])
 @pytest.mark.full_except("True-host.docker.internal")
-def test_a_name_of_the_hosts_file_is_found_where_private_addresses_are_allowed(
+def test_hosts_file_name_resolves_when_private_addresses_are_allowed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, private: bool
 ) -> None:
     real = socket.getaddrinfo
 
-    def lookup(host: Any, port: Any, *rest: Any, **more: Any) -> Any:
+    def lookup(host: Any, port: Any, *args: Any, **kwargs: Any) -> Any:
         if host != name.encode():  # as /etc/hosts: a final dot is another name
             raise socket.gaierror(socket.EAI_NONAME, "no such name")
-        return real("127.0.0.1", port, *rest, **more)
+        return real("127.0.0.1", port, *args, **kwargs)
 
     monkeypatch.setattr(socket, "getaddrinfo", lookup)
     with Receiver() as receiver:
         policy = AddressPolicy.build(["127.0.0.0/8"] if private else [], [receiver.port], True)
-        with make(tmp_path, address_policy=policy) as app:
+        with make_app(tmp_path, address_policy=policy) as app:
             app.destinations.add("a", settings(f"http://{name}:{receiver.port}/", secrets=()))
-            one = app.publish("order.paid", 1, event_id=1).deliveries[0]
+            delivery_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
             drain(app)
-            assert tries(app, one)[0] == (("delivered", "ok") if private else ("retryable", "dns"))
+            assert attempt_outcomes(app, delivery_id)[0] == (("delivered", "ok") if private else ("retryable", "dns"))
 
 
 @pytest.mark.promise("guard-create-and-dial")
 def test_an_address_that_is_no_longer_allowed_is_not_dialled(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
-        app.destinations.add("a", plain(receiver))
-        one = app.publish("order.paid", 1, event_id=1).deliveries[0]
-        with make(tmp_path, init=False, address_policy=AddressPolicy.build([], [receiver.port], True)) as strict:
+        app.destinations.add("a", unsigned_settings(receiver))
+        delivery_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
+        with make_app(tmp_path, init=False, address_policy=AddressPolicy.build([], [receiver.port], True)) as strict:
             drain(strict)
-        assert tries(app, one) == [("permanent", "forbidden_address")]
+        assert attempt_outcomes(app, delivery_id) == [("permanent", "forbidden_address")]
         assert receiver.connections == 0
 
 
 @pytest.mark.promise("no-authorities")
-def test_a_webhook_waits_at_no_charge_where_the_host_has_no_authorities(
+def test_missing_ca_store_defers_the_webhook_without_using_an_attempt(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in ("SSL_CERT_FILE", "SSL_CERT_DIR"):
         monkeypatch.setenv(name, str(tmp_path / "nothing"))
-    with make(tmp_path, address_policy=opened(9)) as app:
+    with make_app(tmp_path, address_policy=loopback_policy(9)) as app:
         app.destinations.add("a", settings("https://127.0.0.1:9/", secrets=()))
-        one = app.publish("order.paid", 1, event_id=1).deliveries[0]
+        delivery_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
 
         async def main() -> None:
-            async with working(app):
-                await until(lambda: seen(app, one).deferrals >= 1)
+            async with running_worker(app):
+                await until(lambda: show_delivery(app, delivery_id).deferrals >= 1)
 
         asyncio.run(main())
-        view = seen(app, one)
+        view = show_delivery(app, delivery_id)
         assert (view.disposition, view.attempt, view.last_category) == ("waiting", 0, "own_fault")
-        assert not dead(app)
+        assert not dead_letters(app)
 
 
 @pytest.mark.promise("unsent-exact")
 @pytest.mark.parametrize("reason", ["refused", "no name"])
-def test_what_was_certainly_not_sent_is_retried(tmp_path: Path, reason: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_connect_and_dns_failures_are_retried_and_not_ambiguous(
+    tmp_path: Path, reason: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     with socket.socket() as sock:
         sock.bind(("127.0.0.1", 0))
         port = sock.getsockname()[1]
     if reason == "no name":
 
-        def lookup(*arguments: Any, **more: Any) -> Any:
+        def lookup(*arguments: Any, **kwargs: Any) -> Any:
             raise socket.gaierror(socket.EAI_NONAME, "no such name")
 
         monkeypatch.setattr(socket, "getaddrinfo", lookup)
     host = "127.0.0.1" if reason == "refused" else "hooks.example.com"
-    with make(tmp_path, address_policy=opened(port)) as app:
+    with make_app(tmp_path, address_policy=loopback_policy(port)) as app:
         app.destinations.add("a", settings(f"http://{host}:{port}/", secrets=()))
-        one = app.publish("order.paid", 1, event_id=1).deliveries[0]
+        delivery_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
         drain(app)
         category = "connect" if reason == "refused" else "dns"
-        assert tries(app, one) == [("retryable", category)] * HOOKS.max_attempts
-        (letter,) = dead(app)
-        assert (letter.cause, letter.ambiguous) == ("attempts_exhausted", False)
+        assert attempt_outcomes(app, delivery_id) == [("retryable", category)] * HOOK_POLICY.max_attempts
+        (dead_letter,) = dead_letters(app)
+        assert (dead_letter.cause, dead_letter.ambiguous) == ("attempts_exhausted", False)
 
 
 @pytest.mark.promise("worker-slow-does-not-block")
@@ -173,22 +179,26 @@ def test_what_was_certainly_not_sent_is_retried(tmp_path: Path, reason: str, mon
 def test_a_slow_destination_does_not_hold_up_the_others(tmp_path: Path) -> None:
     """O-59: within the slots there are, a destination that does not answer costs the healthy one nothing."""
 
-    def answer(got: Got, number: int) -> Reply:
-        return None if got.path == "/slow" else 200
+    def respond(request: ReceivedRequest, number: int) -> Reply:
+        return None if request.path == "/slow" else 200
 
-    with rig(tmp_path, answer, worker=WorkerSettings(slots=30)) as (app, receiver):
+    with rig(tmp_path, respond, worker=WorkerSettings(slots=30)) as (app, receiver):
         app.destinations.add(
-            "slow", plain(receiver, "/slow", timeouts=Timeouts(first_byte=3), event_types=("slow.one",))
+            "slow", unsigned_settings(receiver, "/slow", timeouts=Timeouts(first_byte=3), event_types=("slow.one",))
         )
-        app.destinations.add("fast", plain(receiver, "/fast", event_types=("fast.one",)))
+        app.destinations.add("fast", unsigned_settings(receiver, "/fast", event_types=("fast.one",)))
         for n in range(10):
             app.publish("slow.one", n, event_id=("slow", n))
-        done = [app.publish("fast.one", n, event_id=n).deliveries[0] for n in range(50)]
+        fast_ids = [app.publish("fast.one", n, event_id=n).deliveries[0] for n in range(50)]
 
         async def main() -> None:
-            async with working(app):
+            async with running_worker(app):
                 async with asyncio.timeout(2.5):
-                    await until(lambda: all(seen(app, one).disposition == "delivered" for one in done))
+                    await until(
+                        lambda: all(
+                            show_delivery(app, delivery_id).disposition == "delivered" for delivery_id in fast_ids
+                        )
+                    )
                 receiver._over.set()
 
         asyncio.run(main())
@@ -200,15 +210,18 @@ def test_the_default_policy_spreads_its_retries_over_days(tmp_path: Path) -> Non
     from redrive.domain.policy import WEBHOOKS
 
     worker = WorkerSettings(lease_s=3600, reap_s=0.5, poll_s=0.05)
-    with rig(tmp_path, sequence(503), clock=FastClock(40_000), worker=worker, random=lambda: 0.5) as (app, receiver):
-        app.destinations.add("a", plain(receiver, policy=WEBHOOKS))
-        one = app.publish("order.paid", 1, event_id=1).deliveries[0]
+    with rig(tmp_path, reply_sequence(503), clock=FastClock(40_000), worker=worker, random=lambda: 0.5) as (
+        app,
+        receiver,
+    ):
+        app.destinations.add("a", unsigned_settings(receiver, policy=WEBHOOKS))
+        delivery_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
         drain(app)
-        made = attempts(app, one)
-        assert len(made) == len(receiver.got) == WEBHOOKS.max_attempts
-        for before, after in pairwise(made):
+        recorded_attempts = attempts(app, delivery_id)
+        assert len(recorded_attempts) == len(receiver.got) == WEBHOOKS.max_attempts
+        for before, after in pairwise(recorded_attempts):
             assert before.next_at is not None
             assert after.started_at >= before.next_at
             assert before.next_at - before.ended_at == WEBHOOKS.delay(before.number, 0.5)
-        assert made[-1].started_at < seen(app, one).deadline_at
+        assert recorded_attempts[-1].started_at < show_delivery(app, delivery_id).deadline_at
         assert_verified(app)

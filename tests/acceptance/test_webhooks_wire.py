@@ -15,19 +15,19 @@ import pytest
 from tests.acceptance.engine_support import (
     SECRET,
     FastClock,
-    Got,
+    ReceivedRequest,
     Reply,
     assert_verified,
+    attempt_outcomes,
     attempts,
-    dead,
+    dead_letters,
     drain,
     query,
     rig,
-    seen,
+    running_worker,
     settings,
-    tries,
+    show_delivery,
     until,
-    working,
 )
 
 from redrive import Policy
@@ -35,18 +35,18 @@ from redrive.errors import RedriveError
 from redrive.webhooks.settings import SigningSecret
 from redrive.webhooks.signing import SignatureInvalid, generate_keypair, verify
 
-OTHER = "whsec_" + "QUJDREVGR0hJSktMTU5PUFFSU1RVVldYWVphYmNkZWY="
+OTHER_SECRET = "whsec_" + "QUJDREVGR0hJSktMTU5PUFFSU1RVVldYWVphYmNkZWY="
 
 
 @pytest.fixture(autouse=True)
 def _secrets(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOOK_SECRET", SECRET)
-    monkeypatch.setenv("OTHER_SECRET", OTHER)
+    monkeypatch.setenv("OTHER_SECRET", OTHER_SECRET)
 
 
-def checks(secret: str, got: Got) -> bool:
+def signature_is_valid(secret: str, request: ReceivedRequest) -> bool:
     try:
-        verify([secret], got.headers, got.body, now=time.time())
+        verify([secret], request.headers, request.body, now=time.time())
     except SignatureInvalid:
         return False
     return True
@@ -56,11 +56,11 @@ def flaky(times: int) -> Any:
     """503 for the first requests of each delivery."""
     counts: dict[str, int] = {}
 
-    def answer(got: Got, number: int) -> Reply:
-        counts[got.delivery] = counts.get(got.delivery, 0) + 1
-        return 503 if counts[got.delivery] <= times else 200
+    def respond(request: ReceivedRequest, number: int) -> Reply:
+        counts[request.delivery] = counts.get(request.delivery, 0) + 1
+        return 503 if counts[request.delivery] <= times else 200
 
-    return answer
+    return respond
 
 
 # --- bytes ----------------------------------------------------------------------------------------------
@@ -83,12 +83,12 @@ BODIES: list[Any] = [
 def test_the_payload_is_sent_byte_for_byte_on_every_attempt(tmp_path: Path, body: bytes) -> None:
     with rig(tmp_path, flaky(2)) as (app, receiver):
         app.destinations.add("a", settings(receiver.url("/a")))
-        one = app.publish("order.paid", body, event_id=1).deliveries[0]
+        delivery_id = app.publish("order.paid", body, event_id=1).deliveries[0]
         drain(app)
-        assert [got.body for got in receiver.got] == [body] * 3
-        assert len({hashlib.sha256(got.body).digest() for got in receiver.got}) == 1
-        assert all(checks(SECRET, got) for got in receiver.got)
-        assert app.operations.payload(one) == ("application/json", body)
+        assert [request.body for request in receiver.got] == [body] * 3
+        assert len({hashlib.sha256(request.body).digest() for request in receiver.got}) == 1
+        assert all(signature_is_valid(SECRET, request) for request in receiver.got)
+        assert app.operations.payload(delivery_id) == ("application/json", body)
         assert_verified(app)
 
 
@@ -105,18 +105,18 @@ def test_the_payload_is_sent_byte_for_byte_on_every_attempt(tmp_path: Path, body
     ids=["json", "text", "binary", "empty", "bytearray"],
 )
 @pytest.mark.full_except("json")
-def test_payloads_of_other_kinds(tmp_path: Path, payload: Any, content_type: str, body: bytes) -> None:
+def test_payload_is_sent_with_its_content_type(tmp_path: Path, payload: Any, content_type: str, body: bytes) -> None:
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", settings(receiver.url("/a")))
         app.publish("order.paid", payload, event_id=1, content_type=content_type)
         drain(app)
-        (got,) = receiver.got
-        assert (got.body, got.headers["content-type"], got.headers["content-length"]) == (
+        (request,) = receiver.got
+        assert (request.body, request.headers["content-type"], request.headers["content-length"]) == (
             body,
             content_type,
             str(len(body)),
         )
-        assert checks(SECRET, got)
+        assert signature_is_valid(SECRET, request)
 
 
 # --- signatures -----------------------------------------------------------------------------------------
@@ -137,13 +137,13 @@ def test_signatures_verify_for_both_schemes_and_with_nothing_else(
         drain(app)
         (both,), (v1a,), (none,) = receiver.to("/both"), receiver.to("/v1a"), receiver.to("/none")
         assert [part.partition(",")[0] for part in both.headers["webhook-signature"].split(" ")] == ["v1", "v1a", "v2a"]
-        assert checks(SECRET, both)
-        assert checks(public, both)
-        assert not checks(OTHER, both)
-        assert (checks(public, v1a), checks(SECRET, v1a)) == (True, False)
+        assert signature_is_valid(SECRET, both)
+        assert signature_is_valid(public, both)
+        assert not signature_is_valid(OTHER_SECRET, both)
+        assert (signature_is_valid(public, v1a), signature_is_valid(SECRET, v1a)) == (True, False)
         assert "webhook-signature" not in none.headers
-        tampered = Got(both.path, both.headers, both.body.replace(b"1", b"2"))
-        assert not checks(SECRET, tampered)
+        tampered = ReceivedRequest(both.path, both.headers, both.body.replace(b"1", b"2"))
+        assert not signature_is_valid(SECRET, tampered)
 
 
 @pytest.mark.promise("signing-rotation")
@@ -160,7 +160,9 @@ def test_a_rotation_signs_with_both_secrets_until_the_old_one_has_run_out(tmp_pa
         time.sleep(max(0.0, old.until / 1e6 - time.time()) + 0.01)
         app.publish("order.paid", 1, event_id="after")
         drain(app)
-        assert [(checks(SECRET, got), checks(OTHER, got)) for got in receiver.got] == [
+        assert [
+            (signature_is_valid(SECRET, request), signature_is_valid(OTHER_SECRET, request)) for request in receiver.got
+        ] == [
             (True, False),
             (True, True),
             (False, True),
@@ -174,26 +176,26 @@ def test_a_rotation_signs_with_both_secrets_until_the_old_one_has_run_out(tmp_pa
 def test_every_request_names_the_delivery_the_event_and_the_attempt(tmp_path: Path) -> None:
     with rig(tmp_path, flaky(2)) as (app, receiver):
         app.destinations.add("a", settings(receiver.url("/a?x=1"), headers=(("X-Team", "billing"),)))
-        made = app.publish("order.paid", {"n": 1}, event_id=1)
-        (one,) = made.deliveries
+        publication = app.publish("order.paid", {"n": 1}, event_id=1)
+        (delivery_id,) = publication.deliveries
         drain(app)
-        heads = [got.headers for got in receiver.got]
+        heads = [request.headers for request in receiver.got]
         constant = {
-            "webhook-id": one,
-            "idempotency-key": f'"{one}"',
-            "redrive-event-id": made.event_id,
+            "webhook-id": delivery_id,
+            "idempotency-key": f'"{delivery_id}"',
+            "redrive-event-id": publication.event_id,
             "redrive-event-type": "order.paid",
             "x-team": "billing",
             "accept-encoding": "identity",
             "host": f"127.0.0.1:{receiver.port}",
         }
         assert [{name: head[name] for name in constant} for head in heads] == [constant] * 3
-        assert [got.path for got in receiver.got] == ["/a?x=1"] * 3
+        assert [request.path for request in receiver.got] == ["/a?x=1"] * 3
         assert [head["redrive-attempt"] for head in heads] == ["0.1", "0.2", "0.3"]
-        assert [head["redrive-attempt-id"] for head in heads] == [attempt.id for attempt in attempts(app, one)]
+        assert [head["redrive-attempt-id"] for head in heads] == [attempt.id for attempt in attempts(app, delivery_id)]
         assert len({head["redrive-attempt-id"] for head in heads}) == 3
         assert all(abs(int(head["webhook-timestamp"]) - time.time()) < 60 for head in heads)
-        assert re.fullmatch(r"dlv_[0-9a-z]{26}", one)
+        assert re.fullmatch(r"dlv_[0-9a-z]{26}", delivery_id)
         assert all("redirect" not in head and "cookie" not in head for head in heads)
 
 
@@ -221,8 +223,8 @@ def test_no_secret_is_in_any_file_log_error_or_output(
     caplog.set_level(logging.DEBUG)
     header = "Bearer s3cr3t-header-value-0123456789"
     monkeypatch.setenv("AUTH", header)
-    with rig(tmp_path, lambda got, number: 503 if number % 2 else 200) as (app, receiver):
-        made = app.destinations.add(
+    with rig(tmp_path, lambda request, number: 503 if number % 2 else 200) as (app, receiver):
+        destination = app.destinations.add(
             "a",
             settings(
                 receiver.url("/a"),
@@ -233,27 +235,39 @@ def test_no_secret_is_in_any_file_log_error_or_output(
         app.destinations.add("broken", settings(receiver.url("/b"), secrets=(SigningSecret("env:BROKEN"),)))
         monkeypatch.setenv("BROKEN", "whsec_not-base64-but-secret!")  # only the worker sees it
         app.destinations.rotate_secret("a", "env:OTHER_SECRET", overlap_us=10**9)
-        one, two = app.publish("order.paid", {"n": 1}, event_id=1).deliveries
+        first_id, second_id = app.publish("order.paid", {"n": 1}, event_id=1).deliveries
 
         async def main() -> None:
-            async with working(app):
+            async with running_worker(app):
                 states = {"delivered"}
-                await until(lambda: {seen(app, x).disposition for x in (one, two)} & states)
-                await until(lambda: max(seen(app, x).deferrals for x in (one, two)) >= 1)
+                await until(
+                    lambda: (
+                        {show_delivery(app, delivery_id).disposition for delivery_id in (first_id, second_id)} & states
+                    )
+                )
+                await until(
+                    lambda: max(show_delivery(app, delivery_id).deferrals for delivery_id in (first_id, second_id)) >= 1
+                )
 
         asyncio.run(main())
-        assert all(got.headers["authorization"] == header for got in receiver.got)
-        assert all(checks(SECRET, got) and checks(OTHER, got) for got in receiver.got)
+        assert all(request.headers["authorization"] == header for request in receiver.got)
+        assert all(
+            signature_is_valid(SECRET, request) and signature_is_valid(OTHER_SECRET, request)
+            for request in receiver.got
+        )
         texts = [
-            repr(made),
-            str(made),
-            repr(made.settings),
-            json.dumps(made.as_dict()),
+            repr(destination),
+            str(destination),
+            repr(destination.settings),
+            json.dumps(destination.as_dict()),
             repr(app.destinations.get("a")),
         ]
-        texts += [json.dumps([entry.as_dict() for entry in app.operations.timeline(x)]) for x in (one, two)]
-        texts += [json.dumps(app.operations.show(one).as_dict()), caplog.text, *capsys.readouterr()]
-        hidden = [value.removeprefix("whsec_") for value in (SECRET, OTHER, "whsec_not-base64-but-secret!")]
+        texts += [
+            json.dumps([entry.as_dict() for entry in app.operations.timeline(delivery_id)])
+            for delivery_id in (first_id, second_id)
+        ]
+        texts += [json.dumps(app.operations.show(first_id).as_dict()), caplog.text, *capsys.readouterr()]
+        hidden = [value.removeprefix("whsec_") for value in (SECRET, OTHER_SECRET, "whsec_not-base64-but-secret!")]
         hidden += ["s3cr3t-header-value"]
         for text in texts:
             assert not [value for value in hidden if value in text]
@@ -262,13 +276,13 @@ def test_no_secret_is_in_any_file_log_error_or_output(
         for path in files:
             data = path.read_bytes()
             assert not [value for value in hidden if value.encode() in data], path
-        assert "env:HOOK_SECRET" in json.dumps(made.as_dict())  # a reference is shown
+        assert "env:HOOK_SECRET" in json.dumps(destination.as_dict())  # a reference is shown
 
 
 @pytest.mark.promise("signing-secret-missing")
 @pytest.mark.parametrize("value", [None, "garbage", "whsec_short", "", "whpk_AAAA"], ids=str)
 @pytest.mark.full_except("None")
-def test_a_secret_that_cannot_be_used_defers_and_costs_nothing(
+def test_unusable_secret_defers_without_using_an_attempt(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, value: str | None
 ) -> None:
     monkeypatch.delenv("HOOK_SECRET")
@@ -276,38 +290,44 @@ def test_a_secret_that_cannot_be_used_defers_and_costs_nothing(
         app.destinations.add("a", settings(receiver.url("/a")))
         if value is not None:
             monkeypatch.setenv("HOOK_SECRET", value)  # only the worker sees it
-        one = app.publish("order.paid", 1, event_id=1).deliveries[0]
+        delivery_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
 
         async def main() -> None:
-            async with working(app):
-                await until(lambda: seen(app, one).deferrals >= 1)
-                view = seen(app, one)
+            async with running_worker(app):
+                await until(lambda: show_delivery(app, delivery_id).deferrals >= 1)
+                view = show_delivery(app, delivery_id)
                 assert (view.disposition, view.attempt, view.last_category) == ("waiting", 0, "own_fault")
                 assert view.available_at - view.first_queued_at >= 1_000_000
                 assert receiver.connections == 0
                 monkeypatch.setenv("HOOK_SECRET", SECRET)
-                await until(lambda: seen(app, one).disposition == "delivered")
+                await until(lambda: show_delivery(app, delivery_id).disposition == "delivered")
 
         asyncio.run(main())
-        assert [attempt.deferrals for attempt in attempts(app, one)] == [1]
-        assert tries(app, one) == [("delivered", "ok")]
+        assert [attempt.deferrals for attempt in attempts(app, delivery_id)] == [1]
+        assert attempt_outcomes(app, delivery_id) == [("delivered", "ok")]
         assert_verified(app)
 
 
 @pytest.mark.promise("deferred-own-fault-charged")
 @pytest.mark.full
-def test_the_twentieth_own_fault_in_a_row_is_charged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_twentieth_consecutive_local_fault_counts_as_an_attempt(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     from redrive.worker.settings import WorkerSettings
 
     monkeypatch.delenv("HOOK_SECRET")
     quick = WorkerSettings(lease_s=3600, reap_s=0.2, poll_s=0.05)
     with rig(tmp_path, clock=FastClock(500), worker=quick) as (app, receiver):
         app.destinations.add("a", settings(receiver.url("/a"), policy=Policy(max_attempts=2, base="1ms")))
-        one = app.publish("order.paid", 1, event_id=1).deliveries[0]
+        delivery_id = app.publish("order.paid", 1, event_id=1).deliveries[0]
         drain(app)
-        assert [(a.outcome, a.category, a.deferrals) for a in attempts(app, one)] == [("deferred", "own_fault", 19)] * 2
-        assert [(letter.cause, letter.category) for letter in dead(app)] == [("attempts_exhausted", "own_fault")]
-        assert seen(app, one).fence == 40
+        assert [(attempt.outcome, attempt.category, attempt.deferrals) for attempt in attempts(app, delivery_id)] == [
+            ("deferred", "own_fault", 19)
+        ] * 2
+        assert [(dead_letter.cause, dead_letter.category) for dead_letter in dead_letters(app)] == [
+            ("attempts_exhausted", "own_fault")
+        ]
+        assert show_delivery(app, delivery_id).fence == 40
         assert receiver.connections == 0
         assert query(app, "SELECT count(*) FROM transition WHERE kind = 'deferred'")[0][0] <= 2  # coalesced
         assert_verified(app)
@@ -321,10 +341,12 @@ def test_a_secret_from_a_file_is_read_again_when_it_changes(tmp_path: Path) -> N
         app.destinations.add("a", settings(receiver.url("/a"), secrets=(SigningSecret(f"file:{file}"),)))
         app.publish("order.paid", 1, event_id=1)
         drain(app)
-        file.write_text(OTHER + "\n")
+        file.write_text(OTHER_SECRET + "\n")
         app.publish("order.paid", 1, event_id=2)
         drain(app)
-        assert [(checks(SECRET, got), checks(OTHER, got)) for got in receiver.got] == [(True, False), (False, True)]
+        assert [
+            (signature_is_valid(SECRET, request), signature_is_valid(OTHER_SECRET, request)) for request in receiver.got
+        ] == [(True, False), (False, True)]
 
 
 @pytest.mark.promise("secrets-are-references")

@@ -17,15 +17,15 @@ from tests.acceptance.engine_support import (
     DEADLINE_S,
     ONCE,
     assert_verified,
+    attempt_outcomes,
     drain,
-    faulty,
-    make,
-    seen,
-    tries,
+    inject_faulty_ledger,
+    make_app,
+    running_worker,
+    show_delivery,
     until,
-    working,
 )
-from tests.acceptance.fleet_support import job, made
+from tests.acceptance.fleet_support import make_fleet_app, register_handler
 
 from redrive import Context, Redrive
 from redrive.app import JobSpec
@@ -40,25 +40,25 @@ LONG_S = 3 * SHORT.lease_s
 @contextlib.contextmanager
 def reaping(url: str) -> Iterator[None]:
     """Another worker, in a thread, that ends whatever lease runs out."""
-    begun, over = threading.Event(), threading.Event()
+    started, stop = threading.Event(), threading.Event()
 
     async def main(app: Redrive) -> None:
-        async with working(app):
-            begun.set()
-            await until(over.is_set)
+        async with running_worker(app):
+            started.set()
+            await until(stop.is_set)
 
     def work() -> None:
-        with made(url, init=False, worker=SHORT) as app:
-            job(app, name="elsewhere")
+        with make_fleet_app(url, init=False, worker=SHORT) as app:
+            register_handler(app, name="elsewhere")
             asyncio.run(main(app))
 
     thread = threading.Thread(target=work)
     thread.start()
-    assert begun.wait(DEADLINE_S)
+    assert started.wait(DEADLINE_S)
     try:
         yield
     finally:
-        over.set()
+        stop.set()
         thread.join()
 
 
@@ -77,28 +77,30 @@ def locked(url: str) -> Iterator[Any]:
 
 
 @pytest.mark.promise("claims-not-forgotten", "worker-held-loop")
-def test_what_a_claim_brings_while_a_handler_holds_the_event_loop_is_not_lost(url: str) -> None:
+def test_claimed_leases_survive_a_handler_that_blocks_the_event_loop(url: str) -> None:
     """The next claim is on its way when the first job begins, and that one holds the loop for three leases."""
-    ran: list[int] = []
-    with made(url, worker=SHORT) as app, reaping(url):
+    payloads: list[int] = []
+    with make_fleet_app(url, worker=SHORT) as app, reaping(url):
 
         @app.handler("job", policy=ONCE)
         async def handle(context: Context, payload: int) -> None:
-            ran.append(payload)
-            if len(ran) == 1:
+            payloads.append(payload)
+            if len(payloads) == 1:
                 time.sleep(LONG_S)
 
         jobs = app.enqueue_many([JobSpec("job", n, n) for n in range(SHORT.slots)])
         drain(app)
-        assert sorted(ran) == list(range(SHORT.slots))
-        assert [tries(app, it.delivery_id) for it in jobs] == [[("delivered", "ok")]] * SHORT.slots
+        assert sorted(payloads) == list(range(SHORT.slots))
+        assert [attempt_outcomes(app, enqueued.delivery_id) for enqueued in jobs] == [
+            [("delivered", "ok")]
+        ] * SHORT.slots
         assert_verified(app)
 
 
 @pytest.mark.promise("claims-not-forgotten", "worker-held-loop")
 @pytest.mark.full
 def test_leases_are_extended_before_the_event_loop_receives_them(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    with made(url, worker=SHORT) as app, reaping(url):
+    with make_fleet_app(url, worker=SHORT) as app, reaping(url):
         claim = app.ledger.claim
 
         async def claim_and_block(*args: Any, **options: Any) -> ClaimResult:
@@ -111,49 +113,49 @@ def test_leases_are_extended_before_the_event_loop_receives_them(url: str, monke
         app.handler("job", policy=ONCE)(lambda context, payload: None)
         delivery = app.enqueue("job", 1, key=1).delivery_id
         drain(app)
-        assert tries(app, delivery) == [("delivered", "ok")]
+        assert attempt_outcomes(app, delivery) == [("delivered", "ok")]
 
 
 @pytest.mark.promise("claims-not-forgotten")
 @pytest.mark.parametrize("kind", ["async", "sync"])
 @pytest.mark.full_except("sqlite-async", "postgres-sync")
 def test_a_claim_that_waited_for_a_lock_for_longer_than_a_lease_is_used(url: str, kind: str) -> None:
-    ran: list[int] = []
-    with made(url, worker=SHORT) as app:
+    payloads: list[int] = []
+    with make_fleet_app(url, worker=SHORT) as app:
 
         def sync(context: Context, payload: int) -> None:
-            ran.append(payload)
+            payloads.append(payload)
 
         async def asynchronous(context: Context, payload: int) -> None:
-            ran.append(payload)
+            payloads.append(payload)
 
         app.handler("job", policy=ONCE)(sync if kind == "sync" else asynchronous)
 
         async def main() -> None:
-            async with working(app):
+            async with running_worker(app):
                 await until(lambda: app.operations.workers())
                 with locked(url) as conn:
-                    it = app.enqueue("job", 1, key=1, connection=conn)
+                    enqueued = app.enqueue("job", 1, key=1, connection=conn)
                     await asyncio.sleep(LONG_S)
-                await until(lambda: tries(app, it.delivery_id))
-            assert tries(app, it.delivery_id) == [("delivered", "ok")]
-            assert seen(app, it.delivery_id).fence == 1, "it was claimed once"
+                await until(lambda: attempt_outcomes(app, enqueued.delivery_id))
+            assert attempt_outcomes(app, enqueued.delivery_id) == [("delivered", "ok")]
+            assert show_delivery(app, enqueued.delivery_id).fence == 1, "it was claimed once"
 
         asyncio.run(main())
-        assert ran == [1]
+        assert payloads == [1]
         assert_verified(app)
 
 
 @pytest.mark.promise("deferred-nothing-started")
 @pytest.mark.full
-def test_what_cannot_be_extended_and_has_not_begun_goes_back_uncharged(tmp_path: Path) -> None:
+def test_unstarted_lease_that_cannot_be_extended_does_not_use_an_attempt(tmp_path: Path) -> None:
     """The claim's answer comes late, and the ledger is busy when the worker asks whether the lease is still its own."""
-    ran: list[int] = []
-    with make(tmp_path, worker=SHORT) as app:
-        ledger = faulty(app)
+    payloads: list[int] = []
+    with make_app(tmp_path, worker=SHORT) as app:
+        ledger = inject_faulty_ledger(app)
         claim = ledger.claim
 
-        async def late(*arguments: Any, **options: Any) -> ClaimResult:
+        async def delayed_claim(*arguments: Any, **options: Any) -> ClaimResult:
             claimed = await claim(*arguments, **options)
             if claimed.leases and not ledger.refused:
                 ledger.refuse["extend_sync"] = LedgerBusy("busy")
@@ -161,15 +163,15 @@ def test_what_cannot_be_extended_and_has_not_begun_goes_back_uncharged(tmp_path:
                 asyncio.get_running_loop().call_later(LONG_S, ledger.refuse.clear)
             return claimed
 
-        ledger.claim = late  # type: ignore[method-assign]
+        ledger.claim = delayed_claim  # type: ignore[method-assign]
 
         @app.handler("job", policy=ONCE)
         async def handle(context: Context, payload: int) -> None:
-            ran.append(payload)
+            payloads.append(payload)
 
-        it = app.enqueue("job", 1, key=1)
+        enqueued = app.enqueue("job", 1, key=1)
         drain(app)
-        assert ran == [1]
-        assert tries(app, it.delivery_id) == [("delivered", "ok")]
-        assert seen(app, it.delivery_id).fence == 2, "it was claimed twice, and ran once"
+        assert payloads == [1]
+        assert attempt_outcomes(app, enqueued.delivery_id) == [("delivered", "ok")]
+        assert show_delivery(app, enqueued.delivery_id).fence == 2, "it was claimed twice, and ran once"
         assert_verified(app)

@@ -21,18 +21,18 @@ from tests.acceptance.engine_support import (
     FAST,
     Receiver,
     assert_verified,
+    attempt_outcomes,
     drain,
+    enqueue_jobs,
     environ,
-    faulty,
-    filled,
-    make,
-    opened,
+    inject_faulty_ledger,
+    loopback_policy,
+    make_app,
     query,
-    seen,
+    running_worker,
     settings,
-    tries,
+    show_delivery,
     until,
-    working,
 )
 from tests.services import python
 
@@ -57,7 +57,7 @@ def expire(app: Redrive) -> None:
 @contextlib.contextmanager
 def no_heartbeat(app: Redrive) -> Any:
     """The worker's heartbeats reach nobody, until the function that it gives is called."""
-    ledger = faulty(app)
+    ledger = inject_faulty_ledger(app)
     ledger.refuse["extend_sync"] = RuntimeError("cut off")
     with _quiet("redrive.worker"):
         yield ledger.refuse.clear
@@ -79,18 +79,18 @@ def _quiet(name: str) -> Any:
 @pytest.mark.promise("worker-heartbeat")
 def test_heartbeats_keep_the_lease_of_a_job_that_is_longer_than_it(tmp_path: Path) -> None:
     held: list[bool] = []
-    with make(tmp_path, worker=SHORT) as app:
+    with make_app(tmp_path, worker=SHORT) as app:
 
         @app.handler("job", policy=FAST)
         async def job(context: Context, payload: Any) -> None:
             await asyncio.sleep(1.2)
             held.append(context.holds_lease())
 
-        it = app.enqueue("job", key=1)
+        enqueued = app.enqueue("job", key=1)
         drain(app)
         assert held == [True]
-        assert tries(app, it.delivery_id) == [("delivered", "ok")]
-        assert seen(app, it.delivery_id).fence == 1
+        assert attempt_outcomes(app, enqueued.delivery_id) == [("delivered", "ok")]
+        assert show_delivery(app, enqueued.delivery_id).fence == 1
         assert query(app, "SELECT flags FROM attempt") == [(0,)]
 
 
@@ -98,7 +98,7 @@ def test_heartbeats_keep_the_lease_of_a_job_that_is_longer_than_it(tmp_path: Pat
 def test_a_handler_that_blocks_the_event_loop_loses_no_lease(tmp_path: Path) -> None:
     """Heartbeats have a thread of their own: what blocks the loop for three leases does not cost the others theirs."""
     held: dict[str, bool] = {}
-    with make(tmp_path, worker=SHORT) as app, make(tmp_path, init=False, worker=SHORT) as other:
+    with make_app(tmp_path, worker=SHORT) as app, make_app(tmp_path, init=False, worker=SHORT) as other_app:
 
         @app.handler("rude", policy=FAST)
         async def rude(context: Context, payload: Any) -> None:
@@ -111,42 +111,45 @@ def test_a_handler_that_blocks_the_event_loop_loses_no_lease(tmp_path: Path) -> 
             await asyncio.sleep(0.2)
             held["polite"] = context.holds_lease()
 
-        @other.handler("elsewhere")
+        @other_app.handler("elsewhere")
         async def elsewhere(context: Context, payload: Any) -> None:
             pass
 
         jobs = [app.enqueue(name, key=1) for name in ("rude", "polite")]
         stop = asyncio.Event
-        over: list[Any] = []
+        reaper_handles: list[Any] = []
 
         def reaper() -> None:
             async def main() -> None:
                 event = stop()
-                over.append((asyncio.get_running_loop(), event))
-                await other.work(stop=event)
+                reaper_handles.append((asyncio.get_running_loop(), event))
+                await other_app.work(stop=event)
 
             asyncio.run(main())
 
         thread = threading.Thread(target=reaper)  # another worker would reap whatever expires
         thread.start()
         drain(app)
-        loop, event = over[0]
+        loop, event = reaper_handles[0]
         loop.call_soon_threadsafe(event.set)
         thread.join()
         assert held == {"rude": True, "polite": True}
         for job in jobs:
-            assert tries(app, job.delivery_id) == [("delivered", "ok")]
-            assert seen(app, job.delivery_id).fence == 1
+            assert attempt_outcomes(app, job.delivery_id) == [("delivered", "ok")]
+            assert show_delivery(app, job.delivery_id).fence == 1
 
 
 @pytest.mark.promise("worker-held-loop")
 @pytest.mark.full
-def test_what_holds_the_event_loop_for_good_does_not_keep_its_neighbours_from_others(
+def test_permanently_blocked_event_loop_lets_other_workers_take_its_leases(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """A second worker waits for the leases of the first, whose heartbeats go on without its loop."""
-    quick = replace(SHORT, solo_children=0, drain_s=0.5)
-    with make(tmp_path, worker=quick) as app, make(tmp_path, init=False, worker=quick) as other:
+    worker_settings = replace(SHORT, solo_children=0, drain_s=0.5)
+    with (
+        make_app(tmp_path, worker=worker_settings) as app,
+        make_app(tmp_path, init=False, worker=worker_settings) as other_app,
+    ):
         held, release = threading.Event(), threading.Event()
 
         @app.handler("job", timeout="0.3s")
@@ -156,33 +159,33 @@ def test_what_holds_the_event_loop_for_good_does_not_keep_its_neighbours_from_ot
                 release.wait(DEADLINE_S * 2)
             await asyncio.sleep(60)
 
-        @other.handler("job")
+        @other_app.handler("job")
         async def job(context: Context, payload: Any) -> None:
             pass
 
-        jobs = filled(app, 4)
+        jobs = enqueue_jobs(app, 4)
         stuck = threading.Thread(target=app.run, kwargs={"until_idle": True})
         stuck.start()
         try:
             assert held.wait(DEADLINE_S)
-            drain(other)
-            ended = [tries(app, it) for it in jobs]
+            drain(other_app)
+            outcomes = [attempt_outcomes(app, delivery_id) for delivery_id in jobs]
         finally:
             release.set()
             stuck.join()
-        assert ended == [[("unknown", "worker_lost"), ("delivered", "ok")]] * 4
-        said = [record.getMessage() for record in caplog.records if record.levelno == logging.CRITICAL]
-        assert len(said) == 1
-        assert "event loop" in said[0]
+        assert outcomes == [[("unknown", "worker_lost"), ("delivered", "ok")]] * 4
+        critical_messages = [record.getMessage() for record in caplog.records if record.levelno == logging.CRITICAL]
+        assert len(critical_messages) == 1
+        assert "event loop" in critical_messages[0]
 
 
 # --- lost -----------------------------------------------------------------------------------------------
 
 
 @pytest.mark.promise("worker-heartbeat")
-def test_a_lost_lease_is_noticed_and_its_holder_says_so(tmp_path: Path) -> None:
-    said: list[tuple[int, bool, bool]] = []
-    with make(tmp_path, worker=SHORT) as app:
+def test_holds_lease_is_false_after_the_lease_is_lost(tmp_path: Path) -> None:
+    observations: list[tuple[int, bool, bool]] = []
+    with make_app(tmp_path, worker=SHORT) as app:
 
         @app.handler("job", policy=FAST)
         async def job(context: Context, payload: Any) -> None:
@@ -191,41 +194,41 @@ def test_a_lost_lease_is_noticed_and_its_holder_says_so(tmp_path: Path) -> None:
                 while context.holds_lease():  # a heartbeat may come before the reaper does
                     await asyncio.to_thread(expire, app)
                     await asyncio.sleep(0.02)
-            said.append((context.fence, before, context.holds_lease()))
+            observations.append((context.fence, before, context.holds_lease()))
 
-        it = app.enqueue("job", key=1)
+        enqueued = app.enqueue("job", key=1)
         drain(app)
         # What it says late is taken, if it says it before the next attempt has begun, which waits until it is alone.
-        first, *second = sorted(said)
+        first, *second = sorted(observations)
         assert first == (1, True, False)
         assert second in ([], [(2, True, True)])
-        assert tries(app, it.delivery_id)[0] == ("unknown", "worker_lost")
-        assert seen(app, it.delivery_id).disposition == "delivered"
+        assert attempt_outcomes(app, enqueued.delivery_id)[0] == ("unknown", "worker_lost")
+        assert show_delivery(app, enqueued.delivery_id).disposition == "delivered"
         assert_verified(app)
 
 
 @pytest.mark.promise("stopped-worker-sends-nothing")
 def test_without_heartbeats_the_lease_ends_by_the_holders_own_clock(tmp_path: Path) -> None:
-    said: list[tuple[int, bool]] = []
-    with make(tmp_path, worker=SHORT) as app, no_heartbeat(app) as again:
+    observations: list[tuple[int, bool]] = []
+    with make_app(tmp_path, worker=SHORT) as app, no_heartbeat(app) as resume_heartbeats:
 
         @app.handler("job", policy=Policy(max_attempts=2, base="1ms"))
         async def job(context: Context, payload: Any) -> None:
             if context.fence == 1:
                 await asyncio.sleep(0.5)
-            said.append((context.fence, context.holds_lease()))
-            again()
+            observations.append((context.fence, context.holds_lease()))
+            resume_heartbeats()
 
-        it = app.enqueue("job", key=1)
+        enqueued = app.enqueue("job", key=1)
         drain(app)
-        assert (1, False) in said
-        assert seen(app, it.delivery_id).disposition == "delivered"
+        assert (1, False) in observations
+        assert show_delivery(app, enqueued.delivery_id).disposition == "delivered"
 
 
 @pytest.mark.promise("stopped-worker-sends-nothing")
-def test_nothing_is_sent_under_a_lease_that_is_over(tmp_path: Path) -> None:
+def test_nothing_is_sent_under_an_expired_lease(tmp_path: Path) -> None:
     """A process that was stopped for longer than its lease wakes up and must not send (O-32)."""
-    with Receiver() as receiver, make(tmp_path, address_policy=opened(receiver.port), worker=SHORT) as app:
+    with Receiver() as receiver, make_app(tmp_path, address_policy=loopback_policy(receiver.port), worker=SHORT) as app:
         blocked: list[int] = []
         app.destinations.add("a", settings(receiver.url("/a"), secrets=(), policy=Policy(max_attempts=5, base="1ms")))
 
@@ -235,11 +238,11 @@ def test_nothing_is_sent_under_a_lease_that_is_over(tmp_path: Path) -> None:
                 # The whole process, its heartbeats included: as SIGSTOP does. Claimed with this job is the webhook.
                 blocked.append(1)
                 time.sleep(0.7)
-                again()
+                resume_heartbeats()
 
         app.publish("order.paid", {}, event_id=1)
         app.enqueue("stop", key=1)
-        with no_heartbeat(app) as again:
+        with no_heartbeat(app) as resume_heartbeats:
             drain(app)
         outcomes = [
             row[0]
@@ -252,23 +255,23 @@ def test_nothing_is_sent_under_a_lease_that_is_over(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("extend-fenced")
-def test_the_heart_extends_a_delivery_under_its_newest_fence_only() -> None:
+def test_heartbeat_extends_only_the_newest_fencing_token_of_a_delivery() -> None:
     class Lease:
         def __init__(self, seq: int, fence: int) -> None:
             self.key, self.valid_until, self.lost = (seq, fence, 0), 0.0, False
 
-    old, new, gone = Lease(1, 1), Lease(1, 2), Lease(2, 1)
-    asked: list[list[tuple[int, int, int]]] = []
+    old, new, lost_lease = Lease(1, 1), Lease(1, 2), Lease(2, 1)
+    extend_calls: list[list[tuple[int, int, int]]] = []
 
     def extend(leases: list[tuple[int, int, int]]) -> RenewalResult:
-        asked.append(sorted(leases))
+        extend_calls.append(sorted(leases))
         return RenewalResult({2})
 
-    held: list[HeldLease] = [new, old, gone]
+    held: list[HeldLease] = [new, old, lost_lease]
     before = time.monotonic()
     Heartbeat(extend, lambda: held, 30.0).beat()
-    assert asked == [[(1, 2, 0), (2, 1, 0)]]
-    assert (old.lost, new.lost, gone.lost) == (True, False, True)
+    assert extend_calls == [[(1, 2, 0), (2, 1, 0)]]
+    assert (old.lost, new.lost, lost_lease.lost) == (True, False, True)
     assert new.valid_until >= before + 30.0
 
 
@@ -276,24 +279,24 @@ def test_the_heart_extends_a_delivery_under_its_newest_fence_only() -> None:
 
 
 @pytest.mark.promise("deferred-nothing-started", "worker-drain")
-def test_stop_lets_what_is_in_flight_finish_and_claims_nothing_more(tmp_path: Path) -> None:
-    begun: list[int] = []
-    with make(tmp_path, worker=WorkerSettings(slots=2)) as app:
+def test_stop_finishes_running_attempts_and_claims_no_more(tmp_path: Path) -> None:
+    started_payloads: list[int] = []
+    with make_app(tmp_path, worker=WorkerSettings(slots=2)) as app:
 
         @app.handler("job")
         async def job(context: Context, payload: Any) -> None:
-            begun.append(payload)
+            started_payloads.append(payload)
             await asyncio.sleep(0.2)
 
-        filled(app, 10)
+        enqueue_jobs(app, 10)
 
         async def main() -> None:
-            async with working(app) as stop:
-                await until(lambda: len(begun) == 2)
+            async with running_worker(app) as stop:
+                await until(lambda: len(started_payloads) == 2)
                 stop.set()
 
         asyncio.run(main())
-        assert len(begun) == 2
+        assert len(started_payloads) == 2
         assert query(app, "SELECT outcome, count(*) FROM attempt GROUP BY 1") == [("delivered", 2)]
         assert query(app, "SELECT sum(fence) FROM delivery_state") == [(2,)]
         assert app.operations.status().workers == ()
@@ -301,27 +304,27 @@ def test_stop_lets_what_is_in_flight_finish_and_claims_nothing_more(tmp_path: Pa
 
 
 @pytest.mark.promise("worker-claims-free-slots", "worker-drain")
-def test_sync_jobs_that_never_started_go_back_uncharged(tmp_path: Path) -> None:
-    begun: list[int] = []
+def test_unstarted_sync_jobs_are_released_without_using_an_attempt(tmp_path: Path) -> None:
+    started_payloads: list[int] = []
     release = threading.Event()
-    with make(tmp_path, worker=WorkerSettings(slots=5, threads=1, drain_s=5)) as app:
+    with make_app(tmp_path, worker=WorkerSettings(slots=5, threads=1, drain_s=5)) as app:
 
         @app.handler("job")
         def job(context: Context, payload: Any) -> None:
-            begun.append(payload)
+            started_payloads.append(payload)
             release.wait(20)
 
-        filled(app, 5)
+        enqueue_jobs(app, 5)
 
         async def main() -> None:
-            async with working(app) as stop:
-                await until(lambda: query(app, "SELECT sum(fence) FROM delivery_state") == [(5,)] and begun)
+            async with running_worker(app) as stop:
+                await until(lambda: query(app, "SELECT sum(fence) FROM delivery_state") == [(5,)] and started_payloads)
                 stop.set()
                 await until(lambda: query(app, "SELECT count(*) FROM delivery_state WHERE disposition = 0") == [(4,)])
                 release.set()
 
         asyncio.run(main())
-        assert len(begun) == 1
+        assert len(started_payloads) == 1
         assert query(app, "SELECT kind, category, count(*) FROM transition GROUP BY 1, 2") == [
             ("interrupted", "shutdown", 4)
         ]
@@ -329,7 +332,7 @@ def test_sync_jobs_that_never_started_go_back_uncharged(tmp_path: Path) -> None:
         assert waiting == [(0, 1, 1)] * 4
         assert_verified(app)
         drain(app)
-        assert sorted(begun) == [0, 1, 2, 3, 4]
+        assert sorted(started_payloads) == [0, 1, 2, 3, 4]
         assert query(app, "SELECT count(*), max(number) FROM attempt") == [(5, 1)]
         assert_verified(app)
 
@@ -339,31 +342,31 @@ def test_a_pause_stops_sync_jobs_that_are_leased_and_wait_for_a_thread(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(jobs, "LATE_S", 0.0)
-    begun: list[int] = []
+    started_payloads: list[int] = []
     release = threading.Event()
     tenant = Gate(GateKind.TENANT, "default")
-    with make(tmp_path, worker=WorkerSettings(slots=5, threads=1, drain_s=5)) as app:
+    with make_app(tmp_path, worker=WorkerSettings(slots=5, threads=1, drain_s=5)) as app:
 
         @app.handler("job")
         def job(context: Context, payload: Any) -> None:
-            begun.append(payload)
+            started_payloads.append(payload)
             release.wait(20)
 
-        filled(app, 5)
+        enqueue_jobs(app, 5)
 
         async def main() -> None:
-            async with working(app):
-                await until(lambda: query(app, "SELECT sum(fence) FROM delivery_state") == [(5,)] and begun)
+            async with running_worker(app):
+                await until(lambda: query(app, "SELECT sum(fence) FROM delivery_state") == [(5,)] and started_payloads)
                 app.operations.pausing.pause(tenant, reason="they asked")
                 release.set()
                 await until(lambda: query(app, "SELECT count(*) FROM delivery_state WHERE disposition = 1") == [(0,)])
-                assert len(begun) == 1
+                assert len(started_payloads) == 1
                 assert query(app, "SELECT attempt FROM delivery_state WHERE disposition = 0") == [(0,)] * 4
                 app.operations.pausing.resume(tenant, reason="they are back")
 
         asyncio.run(main())
         drain(app)
-        assert sorted(begun) == [0, 1, 2, 3, 4]
+        assert sorted(started_payloads) == [0, 1, 2, 3, 4]
         assert query(app, "SELECT count(*), max(number) FROM attempt") == [(5, 1)]
         assert_verified(app)
 
@@ -372,13 +375,13 @@ def test_a_pause_stops_sync_jobs_that_are_leased_and_wait_for_a_thread(
 def test_every_sync_job_that_is_leased_has_a_thread_of_its_own_by_default(tmp_path: Path) -> None:
     slots = 40
     together = threading.Barrier(slots)
-    with make(tmp_path, worker=WorkerSettings(slots=slots, drain_s=5)) as app:
+    with make_app(tmp_path, worker=WorkerSettings(slots=slots, drain_s=5)) as app:
 
         @app.handler("job", policy=Policy(max_attempts=1))
         def job(context: Context, payload: Any) -> None:
             together.wait(15)  # passes only if all of them run at once
 
-        filled(app, slots)
+        enqueue_jobs(app, slots)
         drain(app)
         assert query(app, "SELECT outcome, count(*) FROM attempt GROUP BY 1") == [("delivered", slots)]
     assert (WorkerSettings(slots=7).thread_limit, WorkerSettings(slots=7, threads=3).thread_limit) == (7, 3)
@@ -396,20 +399,20 @@ def test_an_attempt_is_either_started_or_withdrawn() -> None:
 
 @pytest.mark.promise("deferred-nothing-started")
 @pytest.mark.full
-def test_a_job_that_starts_while_the_drain_begins_is_either_run_or_given_back_and_never_both(tmp_path: Path) -> None:
+def test_job_racing_with_the_drain_is_either_run_or_released(tmp_path: Path) -> None:
     for turn in range(15):
-        ran: list[int] = []
-        with make(tmp_path, name=f"{turn}.db", worker=WorkerSettings(slots=30, threads=2, drain_s=5)) as app:
+        payloads: list[int] = []
+        with make_app(tmp_path, name=f"{turn}.db", worker=WorkerSettings(slots=30, threads=2, drain_s=5)) as app:
 
             @app.handler("job")
-            def job(context: Context, payload: Any, ran: list[int] = ran) -> None:
+            def job(context: Context, payload: Any, ran: list[int] = payloads) -> None:
                 ran.append(payload)
 
-            filled(app, 30)
+            enqueue_jobs(app, 30)
 
-            async def main(app: Redrive = app, ran: list[int] = ran) -> None:
-                async with working(app):
-                    while not ran:
+            async def main(app: Redrive = app, payloads: list[int] = payloads) -> None:
+                async with running_worker(app):
+                    while not payloads:
                         await asyncio.sleep(0)
 
             asyncio.run(main())
@@ -417,20 +420,20 @@ def test_a_job_that_starts_while_the_drain_begins_is_either_run_or_given_back_an
                 row[0]
                 for row in query(app, "SELECT key FROM delivery JOIN attempt USING (seq) WHERE outcome = 'delivered'")
             ]
-            assert sorted(recorded) == sorted(f"n/{n}" for n in ran)
+            assert sorted(recorded) == sorted(f"n/{n}" for n in payloads)
             assert query(app, "SELECT count(*) FROM delivery_state WHERE disposition = 1") == [(0,)]
 
 
 @pytest.mark.promise("budget-survives-restart", "reaper-records-worker-lost", "worker-drain")
-def test_a_drain_has_an_end_and_what_outlives_it_is_left_to_expire(tmp_path: Path) -> None:
-    impatient = WorkerSettings(slots=2, lease_s=0.4, reap_s=0.05, drain_s=0.2)
-    begun: list[int] = []
+def test_attempt_that_outlives_the_drain_timeout_is_left_to_expire(tmp_path: Path) -> None:
+    worker_settings = WorkerSettings(slots=2, lease_s=0.4, reap_s=0.05, drain_s=0.2)
+    started_attempts: list[int] = []
     cancelled: list[int] = []
-    with make(tmp_path, worker=impatient) as app:
+    with make_app(tmp_path, worker=worker_settings) as app:
 
         @app.handler("job", policy=FAST)
         async def job(context: Context, payload: Any) -> None:
-            begun.append(context.attempt)
+            started_attempts.append(context.attempt)
             if context.attempt > 1:
                 return
             try:
@@ -439,22 +442,22 @@ def test_a_drain_has_an_end_and_what_outlives_it_is_left_to_expire(tmp_path: Pat
                 cancelled.append(context.attempt)
                 raise
 
-        it = app.enqueue("job", key=1)
+        enqueued = app.enqueue("job", key=1)
 
         async def main() -> None:
-            async with working(app) as stop:
+            async with running_worker(app) as stop:
                 # Of what is leased and has not begun, a drain says that nothing started, and gives it back.
-                await until(lambda: begun)
+                await until(lambda: started_attempts)
                 started = time.monotonic()
                 stop.set()
             assert time.monotonic() - started < 5
 
         asyncio.run(main())
-        assert (begun, cancelled) == ([1], [1])
-        assert seen(app, it.delivery_id).disposition == "leased"
-        assert tries(app, it.delivery_id) == []
+        assert (started_attempts, cancelled) == ([1], [1])
+        assert show_delivery(app, enqueued.delivery_id).disposition == "leased"
+        assert attempt_outcomes(app, enqueued.delivery_id) == []
         drain(app)
-        assert tries(app, it.delivery_id) == [("unknown", "worker_lost"), ("delivered", "ok")]
+        assert attempt_outcomes(app, enqueued.delivery_id) == [("unknown", "worker_lost"), ("delivered", "ok")]
         assert_verified(app)
 
 
@@ -475,7 +478,7 @@ print("done", flush=True)
 
 @pytest.mark.promise("worker-sync-in-threads")
 def test_a_stuck_thread_does_not_keep_a_drained_process_from_ending(tmp_path: Path) -> None:
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
         app.enqueue("job", key=1, policy=Policy(), allow_unknown=True)
         command = [sys.executable, "-c", STUCK, app.url]
         child = python.Popen(command, env=environ(), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
@@ -494,31 +497,31 @@ def test_a_stuck_thread_does_not_keep_a_drained_process_from_ending(tmp_path: Pa
 
 @pytest.mark.promise("deferred-nothing-started")
 @pytest.mark.parametrize("kind", ["async", "sync"])
-def test_cancelling_the_workers_own_task_records_nothing_false(tmp_path: Path, kind: str) -> None:
+def test_cancelling_the_worker_task_records_no_outcome_for_running_jobs(tmp_path: Path, kind: str) -> None:
     """Somebody's ``task.cancel()`` instead of a stop: leases are left to expire, no outcome is invented."""
-    begun = threading.Event()
+    started = threading.Event()
     release = threading.Event()
-    with make(tmp_path, worker=WorkerSettings(slots=2, drain_s=0.2)) as app:
+    with make_app(tmp_path, worker=WorkerSettings(slots=2, drain_s=0.2)) as app:
 
         def sync(context: Context, payload: Any) -> None:
-            begun.set()
+            started.set()
             release.wait(20)
 
         async def asynchronous(context: Context, payload: Any) -> None:
-            begun.set()
+            started.set()
             await asyncio.sleep(60)
 
         app.handler("job", policy=FAST)(sync if kind == "sync" else asynchronous)
-        it = app.enqueue("job", key=1)
+        enqueued = app.enqueue("job", key=1)
 
         async def main() -> None:
             task = asyncio.create_task(app.work())
-            await until(begun.is_set)
+            await until(started.is_set)
             task.cancel()
             with pytest.raises(asyncio.CancelledError):
                 await task
 
         asyncio.run(main())
         release.set()
-        assert tries(app, it.delivery_id) == []
-        assert seen(app, it.delivery_id).disposition == "leased"
+        assert attempt_outcomes(app, enqueued.delivery_id) == []
+        assert show_delivery(app, enqueued.delivery_id).disposition == "leased"

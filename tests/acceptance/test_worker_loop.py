@@ -16,13 +16,13 @@ import pytest
 from tests.acceptance.engine_support import (
     assert_verified,
     drain,
+    enqueue_jobs,
     environ,
-    filled,
-    make,
+    make_app,
     query,
-    seen,
+    running_worker,
+    show_delivery,
     until,
-    working,
 )
 from tests.services import python
 
@@ -36,22 +36,22 @@ from redrive.worker.settings import WorkerSettings
 
 @pytest.mark.promise("worker-claims-free-slots", "worker-sync-in-threads")
 @pytest.mark.parametrize("kind", ["async", "sync"])
-def test_never_more_run_than_there_are_slots(tmp_path: Path, kind: str) -> None:
+def test_concurrency_never_exceeds_the_slot_count(tmp_path: Path, kind: str) -> None:
     lock = threading.Lock()
-    running, most = 0, 0
+    running, peak = 0, 0
 
     def enter() -> None:
-        nonlocal running, most
+        nonlocal running, peak
         with lock:
             running += 1
-            most = max(most, running)
+            peak = max(peak, running)
 
     def leave() -> None:
         nonlocal running
         with lock:
             running -= 1
 
-    with make(tmp_path, worker=WorkerSettings(slots=3, threads=8)) as app:
+    with make_app(tmp_path, worker=WorkerSettings(slots=3, threads=8)) as app:
 
         def sync(context: Context, payload: Any) -> None:
             enter()
@@ -64,28 +64,28 @@ def test_never_more_run_than_there_are_slots(tmp_path: Path, kind: str) -> None:
             leave()
 
         app.handler("job")(sync if kind == "sync" else asynchronous)
-        filled(app, 30)
+        enqueue_jobs(app, 30)
         drain(app)
-    assert (running, most) == (0, 3)
+    assert (running, peak) == (0, 3)
 
 
 @pytest.mark.promise("worker-claims-free-slots")
-def test_a_worker_charges_only_what_it_has_a_free_slot_for(tmp_path: Path) -> None:
+def test_worker_claims_only_as_many_jobs_as_it_has_free_slots(tmp_path: Path) -> None:
     release = threading.Event()
-    with make(tmp_path, worker=WorkerSettings(slots=3, poll_s=0.02)) as app:
+    with make_app(tmp_path, worker=WorkerSettings(slots=3, poll_s=0.02)) as app:
 
         @app.handler("job")
         async def job(context: Context, payload: Any) -> None:
             await asyncio.to_thread(release.wait, 20)
 
-        filled(app, 10)
-        charged = "SELECT count(*) FROM delivery_state WHERE attempt > 0"
+        enqueue_jobs(app, 10)
+        claimed_query = "SELECT count(*) FROM delivery_state WHERE attempt > 0"
 
         async def main() -> None:
-            async with working(app):
-                await until(lambda: query(app, charged) == [(3,)])
+            async with running_worker(app):
+                await until(lambda: query(app, claimed_query) == [(3,)])
                 await asyncio.sleep(0.2)
-                assert query(app, charged) == [(3,)]
+                assert query(app, claimed_query) == [(3,)]
                 release.set()
                 await until(lambda: query(app, "SELECT count(*) FROM attempt") == [(10,)])
 
@@ -96,7 +96,7 @@ def test_a_worker_charges_only_what_it_has_a_free_slot_for(tmp_path: Path) -> No
 @pytest.mark.promise("worker-slow-does-not-block")
 def test_a_slow_handler_does_not_block_others(tmp_path: Path) -> None:
     release = asyncio.Event()
-    with make(tmp_path, worker=WorkerSettings(slots=2)) as app:
+    with make_app(tmp_path, worker=WorkerSettings(slots=2)) as app:
 
         @app.handler("slow")
         async def slow(context: Context, payload: Any) -> None:
@@ -109,10 +109,12 @@ def test_a_slow_handler_does_not_block_others(tmp_path: Path) -> None:
         app.enqueue("slow", key=1)
 
         async def main() -> None:
-            async with working(app):
+            async with running_worker(app):
                 await until(lambda: query(app, "SELECT 1 FROM delivery_state WHERE disposition = 1"))
-                done = filled(app, 20, "fast")
-                await until(lambda: all(seen(app, one).disposition == "delivered" for one in done))
+                fast_ids = enqueue_jobs(app, 20, "fast")
+                await until(
+                    lambda: all(show_delivery(app, delivery_id).disposition == "delivered" for delivery_id in fast_ids)
+                )
                 assert query(app, "SELECT count(*) FROM delivery_state WHERE disposition = 1") == [(1,)]
                 release.set()
 
@@ -122,14 +124,14 @@ def test_a_slow_handler_does_not_block_others(tmp_path: Path) -> None:
 @pytest.mark.promise("claim-order")
 def test_a_backlog_of_one_handler_does_not_starve_another(tmp_path: Path) -> None:
     order: list[str] = []
-    with make(tmp_path, worker=WorkerSettings(slots=2)) as app:
+    with make_app(tmp_path, worker=WorkerSettings(slots=2)) as app:
 
         async def note(context: Context, payload: Any) -> None:
             order.append(context.handler)
 
         app.handler("many")(note)
         app.handler("one")(note)
-        filled(app, 200, "many")
+        enqueue_jobs(app, 200, "many")
         app.enqueue("one", key=1)
         drain(app)
     assert order.index("one") < 20
@@ -139,7 +141,7 @@ def test_a_backlog_of_one_handler_does_not_starve_another(tmp_path: Path) -> Non
 
 
 def test_until_idle_waits_for_retries(tmp_path: Path) -> None:
-    with make(tmp_path, random=lambda: 0.999) as app:
+    with make_app(tmp_path, random=lambda: 0.999) as app:
 
         @app.handler("job", policy=Policy(max_attempts=3, base="150ms"))
         async def job(context: Context, payload: Any) -> None:
@@ -150,11 +152,11 @@ def test_until_idle_waits_for_retries(tmp_path: Path) -> None:
         started = time.monotonic()
         drain(app)
         assert time.monotonic() - started >= 0.4
-        assert seen(app, job_id).disposition == "delivered"
+        assert show_delivery(app, job_id).disposition == "delivered"
 
 
 def test_until_idle_of_an_empty_ledger_returns_at_once(tmp_path: Path) -> None:
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
         started = time.monotonic()
         drain(app)
         assert time.monotonic() - started < 5
@@ -163,20 +165,20 @@ def test_until_idle_of_an_empty_ledger_returns_at_once(tmp_path: Path) -> None:
 
 @pytest.mark.promise("worker-pickup")
 def test_pickup_in_the_same_process_does_not_wait_for_the_poll(tmp_path: Path) -> None:
-    with make(tmp_path, worker=WorkerSettings(poll_s=30)) as app:
-        done = asyncio.Event()
+    with make_app(tmp_path, worker=WorkerSettings(poll_s=30)) as app:
+        job_ran = asyncio.Event()
 
         @app.handler("job")
         async def job(context: Context, payload: Any) -> None:
-            done.set()
+            job_ran.set()
 
         async def main() -> None:
-            async with working(app):
+            async with running_worker(app):
                 await asyncio.sleep(0.1)
                 started = time.monotonic()
                 await app.enqueue_async("job", key=1)
                 async with asyncio.timeout(10):
-                    await done.wait()
+                    await job_ran.wait()
                 assert time.monotonic() - started < 5
 
         asyncio.run(main())
@@ -192,20 +194,20 @@ with Redrive(sys.argv[1]) as app:
 
 @pytest.mark.promise("worker-pickup")
 def test_pickup_from_another_process_does_not_wait_for_the_poll(tmp_path: Path) -> None:
-    with make(tmp_path, worker=WorkerSettings(poll_s=30, reap_s=30)) as app:
-        done = asyncio.Event()
+    with make_app(tmp_path, worker=WorkerSettings(poll_s=30, reap_s=30)) as app:
+        job_ran = asyncio.Event()
 
         @app.handler("job")
         async def job(context: Context, payload: Any) -> None:
-            done.set()
+            job_ran.set()
 
         async def main() -> None:
-            async with working(app):
+            async with running_worker(app):
                 await asyncio.sleep(0.1)
                 child = await asyncio.create_subprocess_exec(sys.executable, "-c", PRODUCER, app.url, env=environ())
                 assert await child.wait() == 0
                 async with asyncio.timeout(10):
-                    await done.wait()
+                    await job_ran.wait()
 
         asyncio.run(main())
 
@@ -214,28 +216,28 @@ def test_pickup_from_another_process_does_not_wait_for_the_poll(tmp_path: Path) 
 
 
 def test_two_workers_in_one_process_share_work_and_run_each_piece_once(tmp_path: Path) -> None:
-    ran: list[tuple[str, int]] = []
-    with make(tmp_path) as one, make(tmp_path, init=False) as two:
-        for name, app in (("one", one), ("two", two)):
+    runs: list[tuple[str, int]] = []
+    with make_app(tmp_path) as first_app, make_app(tmp_path, init=False) as second_app:
+        for name, app in (("one", first_app), ("two", second_app)):
 
             def register(name: str, app: Redrive) -> None:
                 @app.handler("job")
                 async def job(context: Context, payload: Any) -> None:
-                    ran.append((name, payload))
+                    runs.append((name, payload))
                     # Else whoever begins first may have done it all by then.
-                    await until(lambda: {by for by, _ in ran.copy()} == {"one", "two"})
+                    await until(lambda: {by for by, _ in runs.copy()} == {"one", "two"})
 
             register(name, app)
-        filled(one, 200)
-        threads = [threading.Thread(target=drain, args=(app,)) for app in (one, two)]
+        enqueue_jobs(first_app, 200)
+        threads = [threading.Thread(target=drain, args=(app,)) for app in (first_app, second_app)]
         for thread in threads:
             thread.start()
         for thread in threads:
             thread.join()
-        assert sorted(n for _, n in ran) == list(range(200))
-        assert {name for name, _ in ran} == {"one", "two"}
-        assert query(one, "SELECT count(*), max(number) FROM attempt") == [(200, 1)]
-        assert_verified(one)
+        assert sorted(n for _, n in runs) == list(range(200))
+        assert {name for name, _ in runs} == {"one", "two"}
+        assert query(first_app, "SELECT count(*), max(number) FROM attempt") == [(200, 1)]
+        assert_verified(first_app)
 
 
 WORKER = """
@@ -254,13 +256,13 @@ app.close()
 
 @pytest.mark.promise("duplicates-none-without-faults", "ledger-many-processes")
 def test_two_worker_processes_share_work_and_run_each_piece_once(tmp_path: Path) -> None:
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
 
         @app.handler("job")
         async def job(context: Context, payload: Any) -> None:
             raise AssertionError
 
-        filled(app, 200)
+        enqueue_jobs(app, 200)
         command = [sys.executable, "-c", WORKER, app.url]
         workers = [python.Popen(command, env=environ(), stdout=subprocess.PIPE, text=True) for _ in range(2)]
         try:
@@ -281,7 +283,7 @@ def test_two_worker_processes_share_work_and_run_each_piece_once(tmp_path: Path)
 
 @pytest.mark.full
 def test_twenty_thousand_jobs_leave_nothing_behind_in_memory(tmp_path: Path) -> None:
-    with make(tmp_path, worker=WorkerSettings(slots=200)) as app:
+    with make_app(tmp_path, worker=WorkerSettings(slots=200)) as app:
 
         @app.handler("job")
         async def job(context: Context, payload: Any) -> None:
@@ -325,14 +327,14 @@ def test_settings_out_of_range_are_refused(bad: dict[str, Any]) -> None:
     assert caught.value.param == next(iter(bad)).removesuffix("_s")
 
 
-def test_the_files_stay_whole_when_the_application_is_closed_while_it_has_work(tmp_path: Path) -> None:
-    with make(tmp_path) as app:
+def test_closing_the_app_with_pending_work_leaves_the_ledger_intact(tmp_path: Path) -> None:
+    with make_app(tmp_path) as app:
 
         @app.handler("job")
         async def job(context: Context, payload: Any) -> None:
             pass
 
-        filled(app, 10)
+        enqueue_jobs(app, 10)
         path = app.ledger.path
         app.close()
         assert sqlite3.connect(path).execute("PRAGMA integrity_check").fetchone() == ("ok",)
@@ -375,15 +377,15 @@ print(most)
 
 @pytest.mark.promise("worker-garbage")
 @pytest.mark.full
-def test_what_failed_jobs_leave_is_collected_as_python_does(tmp_path: Path) -> None:
+def test_garbage_from_failed_jobs_is_collected(tmp_path: Path) -> None:
     """Exceptions that refer to themselves wait for the garbage collector, with all that they hold."""
     count = 4000
-    with make(tmp_path) as app:
+    with make_app(tmp_path) as app:
         once = Policy(max_attempts=1)
         app.enqueue_many([JobSpec("job", n, n, policy=once) for n in range(count)], allow_unknown=True)
         command = [sys.executable, "-c", FAILING, app.url]
-        ran = python.run(command, env=environ(), capture_output=True, text=True, timeout=120, check=True)
-        assert int(ran.stdout) < count / 4
+        process = python.run(command, env=environ(), capture_output=True, text=True, timeout=120, check=True)
+        assert int(process.stdout) < count / 4
 
 
 @pytest.mark.promise("worker-garbage")
@@ -391,7 +393,7 @@ def test_a_worker_leaves_the_garbage_collector_as_it_was(tmp_path: Path) -> None
     gc.unfreeze()  # what conftest.py has set aside
     before = gc.get_threshold(), gc.get_freeze_count()
     try:
-        with make(tmp_path) as app:
+        with make_app(tmp_path) as app:
             app.run(until_idle=True)
             assert (gc.get_threshold(), gc.get_freeze_count()) == before
     finally:

@@ -9,7 +9,7 @@ import sqlite3
 import subprocess
 
 import pytest
-from tests.acceptance.cli_rig import call, command, environment, finished, run, spawn, until
+from tests.acceptance.cli_rig import call, command, environment, run, spawn, until, wait_for_exit
 
 from redrive import Policy, Redrive, WorkerSettings
 
@@ -59,12 +59,12 @@ def events(folder):
 
 def test_supervised_and_isolated_processes_keep_the_selection_and_report_crashes(app, tmp_path):
     app.enqueue("crash", key=1)
-    other = app.enqueue("talk", key=1)
+    excluded_job = app.enqueue("talk", key=1)
     options = (
         "--app shop:app --processes 2 --until-idle --lease 1s --reap 50ms --handler crash,t* --exclude-handler talk"
     )
     assert call("worker", *options.split(), cwd=tmp_path).code == 0
-    assert app.operations.show(other.delivery_id).disposition == "waiting"
+    assert app.operations.show(excluded_job.delivery_id).disposition == "waiting"
     assert events(tmp_path).count("worker_lost") == 1
     with contextlib.closing(sqlite3.connect("redrive.db")) as db:
         workers = dict(db.execute("SELECT name, routes FROM worker"))
@@ -84,8 +84,8 @@ def test_supervised_and_isolated_processes_keep_the_selection_and_report_crashes
     ],
 )
 def test_invalid_options_are_refused(app, options, param):
-    ran = run("worker", "--burst", "-o", "json", *options)
-    assert (ran.code, ran.error["param"]) == (2, param)
+    result = run("worker", "--burst", "-o", "json", *options)
+    assert (result.code, result.error["param"]) == (2, param)
 
 
 def test_only_the_selected_pool_publishes_to_or_consumes_a_queue(app, redis_url):
@@ -163,5 +163,5 @@ def test_the_worker_stops_when_the_reloader_is_killed(app, tmp_path):
         until(app.operations.workers)
     finally:
         process.kill()
-        finished(process)
+        wait_for_exit(process)
     assert not app.operations.workers()

@@ -12,14 +12,14 @@ from tests.acceptance.engine_support import (
     DEADLINE_S,
     ONCE,
     assert_verified,
-    faulty,
-    make,
+    attempt_outcomes,
+    inject_faulty_ledger,
+    make_app,
     query,
-    tries,
+    running_worker,
     until,
-    working,
 )
-from tests.acceptance.fleet_support import POLICY, QUICK, execute, made
+from tests.acceptance.fleet_support import FAST_WORKER, POLICY, execute, make_fleet_app
 
 from redrive import Context, Retry
 from redrive.app import JobSpec
@@ -29,7 +29,7 @@ from redrive.domain.ports import ClaimResult
 SLOTS = 5
 
 
-def _work_off(app: Any) -> None:
+def _run_until_idle(app: Any) -> None:
     async def main() -> None:
         async with asyncio.timeout(DEADLINE_S):
             await app.work(until_idle=True)
@@ -39,29 +39,29 @@ def _work_off(app: Any) -> None:
 
 @pytest.mark.promise("block-on-retry-after", "worker-claims-free-slots")
 @pytest.mark.full_except("sqlite")
-def test_work_that_is_withdrawn_before_its_first_step_gives_its_slot_back(url: str) -> None:
+def test_job_withdrawn_before_it_starts_frees_its_slot(url: str) -> None:
     """The first of a claim asks everybody to wait before the others have begun."""
-    ran: list[int] = []
-    with made(url, worker=replace(QUICK, slots=SLOTS)) as app:
+    payloads: list[int] = []
+    with make_fleet_app(url, worker=replace(FAST_WORKER, slots=SLOTS)) as app:
 
         @app.handler("job", policy=POLICY)
         async def job(context: Context, payload: int) -> None:
-            ran.append(payload)
+            payloads.append(payload)
             if context.attempt == 1:
                 raise Retry(after=0.0001, block=True)
 
         app.enqueue_many([JobSpec("job", n, n, destination="shop") for n in range(2 * SLOTS)])
-        _work_off(app)
-        assert set(ran) == set(range(2 * SLOTS))
+        _run_until_idle(app)
+        assert set(payloads) == set(range(2 * SLOTS))
         assert_verified(app)
 
 
 @pytest.mark.promise("deferred-nothing-started")
-def test_work_that_somebody_cancels_before_its_first_step_goes_back_uncharged(
+def test_job_task_cancelled_before_it_starts_does_not_use_an_attempt(
     url: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The first of a claim cancels every task of the loop, as a framework does that shuts down."""
-    with made(url, worker=replace(QUICK, slots=SLOTS)) as app:
+    with make_fleet_app(url, worker=replace(FAST_WORKER, slots=SLOTS)) as app:
 
         @app.handler("job", policy=POLICY)
         async def job(context: Context, payload: int) -> None:
@@ -70,51 +70,51 @@ def test_work_that_somebody_cancels_before_its_first_step_goes_back_uncharged(
 
         app.enqueue_many([JobSpec("job", n, n) for n in range(SLOTS)])
         with pytest.raises(asyncio.CancelledError):
-            _work_off(app)
+            _run_until_idle(app)
         assert "drain timeout" not in caplog.text
-        left = execute(url, "SELECT disposition, attempt FROM {s}delivery_state ORDER BY seq")
-        assert sorted(left) == [(0, 0)] * (SLOTS - 1) + [(2, 1)]
+        states = execute(url, "SELECT disposition, attempt FROM {s}delivery_state ORDER BY seq")
+        assert sorted(states) == [(0, 0)] * (SLOTS - 1) + [(2, 1)]
         assert_verified(app)
 
 
 @pytest.mark.promise("claims-not-forgotten")
 @pytest.mark.parametrize("stops", [False, True])
 @pytest.mark.full_except("True")
-def test_what_a_claim_brings_twice_begins_once(tmp_path: Path, stops: bool) -> None:
+def test_lease_returned_by_two_claims_runs_once(tmp_path: Path, stops: bool) -> None:
     """As one would that was to find what an answer that was lost may have held; the worker may be about to stop."""
-    ran: list[int] = []
-    over = asyncio.Event()
-    with make(tmp_path) as app:
-        ledger = faulty(app)
-        claim, brought = ledger.claim, list[Lease]()
+    payloads: list[int] = []
+    release = asyncio.Event()
+    with make_app(tmp_path) as app:
+        ledger = inject_faulty_ledger(app)
+        claim, claimed_leases = ledger.claim, list[Lease]()
 
         async def main() -> None:
-            async with working(app) as stop:
+            async with running_worker(app) as stop:
 
-                async def twice(*arguments: Any, **options: Any) -> ClaimResult:
-                    if brought:
-                        again = ClaimResult(brought.copy(), [0])
-                        brought.clear()
-                        options["granted"](again.leases)
-                        asyncio.get_running_loop().call_later(0.1, over.set)
+                async def claim_twice(*arguments: Any, **options: Any) -> ClaimResult:
+                    if claimed_leases:
+                        repeated_claim = ClaimResult(claimed_leases.copy(), [0])
+                        claimed_leases.clear()
+                        options["granted"](repeated_claim.leases)
+                        asyncio.get_running_loop().call_later(0.1, release.set)
                         if stops:
                             stop.set()
-                        return again
+                        return repeated_claim
                     claimed = await claim(*arguments, **options)
-                    brought.extend(claimed.leases)
+                    claimed_leases.extend(claimed.leases)
                     return claimed
 
-                ledger.claim = twice  # type: ignore[method-assign]
-                await until(lambda: tries(app, it.delivery_id))
+                ledger.claim = claim_twice  # type: ignore[method-assign]
+                await until(lambda: attempt_outcomes(app, enqueued.delivery_id))
 
         @app.handler("job", policy=ONCE)
         async def job(context: Context, payload: int) -> None:
-            ran.append(payload)
-            await over.wait()
+            payloads.append(payload)
+            await release.wait()
 
-        it = app.enqueue("job", 1, key=1)
+        enqueued = app.enqueue("job", 1, key=1)
         asyncio.run(main())
-        assert ran == [1]
-        assert tries(app, it.delivery_id) == [("delivered", "ok")]
+        assert payloads == [1]
+        assert attempt_outcomes(app, enqueued.delivery_id) == [("delivered", "ok")]
         assert query(app, "SELECT kind, category FROM transition") == []
         assert_verified(app)

@@ -15,7 +15,7 @@ from pathlib import Path
 import psycopg
 import pytest
 from tests.acceptance.engine_support import DEADLINE_S, environ
-from tests.acceptance.fleet_support import POLICY, execute, made
+from tests.acceptance.fleet_support import POLICY, execute, make_fleet_app
 from tests.services import python
 
 from redrive import Redrive
@@ -75,14 +75,14 @@ def worker(app: Redrive, folder: Path) -> Iterator[subprocess.Popen[str]]:
     command = [sys.executable, "-c", WORKER, app.url, str(folder / "release")]
     child = python.Popen(command, env=environ(), stdout=subprocess.PIPE, text=True)
     try:
-        _read(child, "begun")
+        _expect_lines(child, "begun")
         yield child
     finally:
         child.kill()
         child.communicate()
 
 
-def _read(child: subprocess.Popen[str], word: str) -> None:
+def _expect_lines(child: subprocess.Popen[str], word: str) -> None:
     assert child.stdout is not None
     assert [child.stdout.readline().strip() for _ in range(JOBS)] == [word] * JOBS
 
@@ -90,15 +90,15 @@ def _read(child: subprocess.Popen[str], word: str) -> None:
 @pytest.mark.promise("worker-drain")
 @pytest.mark.full
 def test_a_worker_ends_soon_after_its_drain_though_nothing_can_be_written(url: str, tmp_path: Path) -> None:
-    with made(url) as app, worker(app, tmp_path) as child:
+    with make_fleet_app(url) as app, worker(app, tmp_path) as child:
         with unwritable(url):
             (tmp_path / "release").touch()
-            _read(child, "ended")
-            began = time.monotonic()
+            _expect_lines(child, "ended")
+            started_at = time.monotonic()
             child.send_signal(signal.SIGTERM)
             child.wait(DEADLINE_S * 4)
-            took = time.monotonic() - began
-        assert took < DRAIN_S + SOON_S
+            elapsed_s = time.monotonic() - started_at
+        assert elapsed_s < DRAIN_S + SOON_S
         assert child.returncode == 0
         stopped = execute(url, "SELECT stopped_at FROM {s}worker")
         assert stopped == [(None,)], "nothing says that it ended well: what it had may not be recorded"
@@ -106,11 +106,11 @@ def test_a_worker_ends_soon_after_its_drain_though_nothing_can_be_written(url: s
 
 @pytest.mark.promise("worker-drain")
 @pytest.mark.full
-def test_outcomes_are_written_as_soon_as_the_ledger_takes_them(url: str, tmp_path: Path) -> None:
-    with made(url) as app, worker(app, tmp_path) as child:
+def test_outcomes_are_written_as_soon_as_the_ledger_is_writable(url: str, tmp_path: Path) -> None:
+    with make_fleet_app(url) as app, worker(app, tmp_path) as child:
         with unwritable(url):
             (tmp_path / "release").touch()
-            _read(child, "ended")
+            _expect_lines(child, "ended")
             time.sleep(3)
             child.send_signal(signal.SIGTERM)
             time.sleep(DRAIN_S / 2)
@@ -148,7 +148,7 @@ if __name__ == "__main__":
 """
 
 
-def _waiting(app: Redrive, folder: Path, work: str, drain_s: float = 1.0) -> None:
+def _prepare_waiting_app(app: Redrive, folder: Path, work: str, drain_s: float = 1.0) -> None:
     (folder / "waiting.py").write_text(WAITING.format(url=app.url, work=work, drain_s=drain_s))
     app.enqueue_many([JobSpec("job", n, n, policy=POLICY) for n in range(JOBS)], allow_unknown=True)
 
@@ -176,25 +176,25 @@ def _started(folder: Path, *command: str) -> Iterator[subprocess.Popen[str]]:
 def test_a_handler_that_waits_for_a_thread_does_not_outlive_the_drain(
     tmp_path: Path, work: str, command: list[str], within_s: float
 ) -> None:
-    with made(f"sqlite:///{tmp_path / 'ledger.db'}") as app:
-        _waiting(app, tmp_path, work)
+    with make_fleet_app(f"sqlite:///{tmp_path / 'ledger.db'}") as app:
+        _prepare_waiting_app(app, tmp_path, work)
         (tmp_path / "redrive.toml").write_text('app = "waiting:app"\n')
         with _started(tmp_path, *command) as child:
-            _read(child, "begun")
-            began = time.monotonic()
+            _expect_lines(child, "begun")
+            started_at = time.monotonic()
             child.send_signal(signal.SIGTERM)
             assert child.wait(DEADLINE_S * 2) == 0
-            assert 1.0 <= time.monotonic() - began < 1.0 + within_s
+            assert 1.0 <= time.monotonic() - started_at < 1.0 + within_s
 
 
 @pytest.mark.promise("worker-drain")
-def test_what_a_handler_left_in_a_thread_gets_the_drain_time_and_no_more(tmp_path: Path) -> None:
+def test_thread_left_by_a_handler_gets_only_the_drain_time(tmp_path: Path) -> None:
     """Also where nothing is left to do."""
-    with made(f"sqlite:///{tmp_path / 'ledger.db'}") as app:
-        _waiting(app, tmp_path, "loop.run_in_executor(None, leave)")
+    with make_fleet_app(f"sqlite:///{tmp_path / 'ledger.db'}") as app:
+        _prepare_waiting_app(app, tmp_path, "loop.run_in_executor(None, leave)")
         with _started(tmp_path, "waiting.py", "idle") as child:
-            out, _ = child.communicate(timeout=DEADLINE_S)
-        assert (child.returncode, out.count("ended")) == (0, JOBS)
+            stdout, _ = child.communicate(timeout=DEADLINE_S)
+        assert (child.returncode, stdout.count("ended")) == (0, JOBS)
 
 
 PARENT = """
@@ -223,17 +223,17 @@ if __name__ == "__main__":
 
 
 @pytest.mark.promise("worker-drain")
-@pytest.mark.parametrize("how", ["fork", "spawn"])
+@pytest.mark.parametrize("start_method", ["fork", "spawn"])
 @pytest.mark.full_except("fork")
-def test_a_parent_of_ones_own_may_pass_on_the_signal_that_every_process_gets(tmp_path: Path, how: str) -> None:
+def test_sigterm_forwarded_by_a_custom_parent_still_drains(tmp_path: Path, start_method: str) -> None:
     """As from ``systemctl stop``."""
-    with made(f"sqlite:///{tmp_path / 'ledger.db'}") as app:
-        _waiting(app, tmp_path, "await asyncio.sleep(1)", drain_s=20.0)
+    with make_fleet_app(f"sqlite:///{tmp_path / 'ledger.db'}") as app:
+        _prepare_waiting_app(app, tmp_path, "await asyncio.sleep(1)", drain_s=20.0)
         (tmp_path / "parent.py").write_text(PARENT)
-        with _started(tmp_path, "parent.py", how) as parent:
+        with _started(tmp_path, "parent.py", start_method) as parent:
             assert parent.stdout is not None
-            said = [parent.stdout.readline() for _ in range(1 + JOBS)]
-            (pid,) = (int(line) for line in said if line != "begun\n")
+            lines = [parent.stdout.readline() for _ in range(1 + JOBS)]
+            (pid,) = (int(line) for line in lines if line != "begun\n")
             os.kill(pid, signal.SIGTERM)
             time.sleep(0.1)
             parent.send_signal(signal.SIGTERM)

@@ -12,7 +12,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import amqp
-from tests.acceptance.cli_rig import finished, ok, spawn, until
+from tests.acceptance.cli_rig import ok, spawn, until, wait_for_exit
 
 from redrive import Redrive
 from redrive.bridge.message import decode
@@ -41,7 +41,9 @@ def stored_bodies() -> list[tuple[bytes, str]]:
     """Return the body and category of each dead letter."""
     query = "SELECT payload, category FROM delivery JOIN dead_letter USING (seq) ORDER BY seq"
     with Redrive() as app:
-        return [(decode(payload).body, why) for payload, why in app.ledger.read_sync(lambda tx: tx.rows(query))]
+        return [
+            (decode(payload).body, category) for payload, category in app.ledger.read_sync(lambda tx: tx.rows(query))
+        ]
 
 
 @contextmanager
@@ -52,8 +54,8 @@ def worker() -> Iterator[None]:
         yield
     finally:
         process.terminate()
-        ran = finished(process)
-    assert ran.code == 0, ran
+        result = wait_for_exit(process)
+    assert result.code == 0, result
 
 
 @contextmanager

@@ -73,11 +73,11 @@ def node_worker(table: dict[str, Any], count: int, mode: str = "succeed", versio
     folder.mkdir(parents=True, exist_ok=True)
     with (folder / "installed").open("a+") as stamp:
         fcntl.flock(stamp, fcntl.LOCK_EX)
-        if Path(stamp.name).read_text() != (wanted := (NODE / "package.json").read_text()):
+        if Path(stamp.name).read_text() != (manifest := (NODE / "package.json").read_text()):
             shutil.copy(NODE / "package.json", folder)
             install = [required("npm"), "install", "--no-audit", "--no-fund", "--ignore-scripts", "--no-package-lock"]
             subprocess.run(install, cwd=folder, check=True, capture_output=True, timeout=300)
-            Path(stamp.name).write_text(wanted)
+            Path(stamp.name).write_text(manifest)
     arguments = [f"bullmq{version}", str(urlsplit(table["url"]).port), table["queue"], str(count), mode]
     environment = os.environ | {"NODE_PATH": str(folder / "node_modules")}
     command = [required("Node.js"), NODE / "worker.js", *arguments]

@@ -67,8 +67,8 @@ def test_unacknowledged_messages_are_redelivered(request: pytest.FixtureRequest,
         first, second = client.take(2)
         client.ack([first])
     with connect(table) as client:
-        (again,) = client.take(1)
-    assert (again.id, again.redelivered) == (second.id, True)
+        (redelivery,) = client.take(1)
+    assert (redelivery.id, redelivery.redelivered) == (second.id, True)
 
 
 @pytest.mark.parametrize("kind", ["rabbitmq", "sqs", "exchange"])
@@ -85,7 +85,7 @@ def test_a_missing_queue_is_retryable(request: pytest.FixtureRequest, kind: str)
         assert client.take(1)[0].message.body == b"b"
 
 
-def test_rabbitmq_judges_each_message_of_a_batch(request: pytest.FixtureRequest, channel: Any) -> None:
+def test_rabbitmq_reports_an_outcome_for_each_message_of_a_batch(request: pytest.FixtureRequest, channel: Any) -> None:
     table = new_queue(request, "rabbitmq")
     channel.queue_declare(table["queue"], durable=True, arguments={"x-max-length": 1, "x-overflow": "reject-publish"})
     with connect(table) as client:

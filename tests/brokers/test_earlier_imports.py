@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from tests.acceptance.cli_rig import until
-from tests.acceptance.source_rig import working
+from tests.acceptance.source_rig import running_worker
 from tests.brokers.support import connect, new_queue
 
 from redrive import Redrive
@@ -53,10 +53,10 @@ def test_a_guessed_origin_is_corrected_or_left_out(request: pytest.FixtureReques
         app.ledger.transact_sync(import_with_the_guess)
         assert app.plans.preview(BILLING).left_out == {"unknown_origin": 2}
         with pytest.MonkeyPatch.context() as patch:  # a replay that was started before the upgrade has all four
-            patch.setattr("redrive.ledger.tables.foreign_letters.origin_of", lambda known, name, origin: known[name])
+            patch.setattr("redrive.ledger.tables.foreign_letters.origin_of", lambda queues, name, origin: queues[name])
             replay = app.plans.create(BILLING, reason="fixed", start=True, attended=True).id
             app.releases.step(replay)
-        with working(app):
+        with running_worker(app):
             until(lambda: app.plans.show(replay).failed == 2)
             until(lambda: app.operations.status().dispositions["delivered"].count == 2)
         for client, body in ((billing_client, b"invoice"), (shipping_client, b"parcel")):

@@ -107,8 +107,8 @@ def test_an_unreachable_broker_is_retryable(request: pytest.FixtureRequest, kind
 @pytest.mark.promise("broker-tls-verified")
 def test_tls_verifies_the_authority_and_the_host(request: pytest.FixtureRequest, tmp_path: Path, kind: str) -> None:
     table, authority = new_queue(request, kind), Authority(tmp_path, "authority")
-    own = authority.issue("client", host="client.test")
-    identity = {} if kind == "sqs" else {"cert_file": own.cert_file, "key_file": own.key_file}
+    client_pair = authority.issue("client", host="client.test")
+    identity = {} if kind == "sqs" else {"cert_file": client_pair.cert_file, "key_file": client_pair.key_file}
     trust = {"ca_file": authority.file}
     for host, options, valid in [("127.0.0.1", trust, True), ("127.0.0.1", {}, False), ("other.test", trust, False)]:
         pair = authority.issue("server", host=host)

@@ -17,7 +17,7 @@ from typing import Any
 import boto3
 import pytest
 from starlette.testclient import TestClient
-from tests.acceptance.cli_rig import finished, ok, run, spawn, until
+from tests.acceptance.cli_rig import ok, run, spawn, until, wait_for_exit
 from tests.brokers.import_rig import Rabbit, configure, import_letters, running, stored_bodies, worker
 from tests.brokers.support import node_worker
 
@@ -33,32 +33,32 @@ from redrive.ledger.tables.redrives import RedriveView
 from redrive.recovery.preview import Selection
 
 REPLAY = ("replay", "--destination", "orders", "--reason", "fixed", "--yes", "--rate", "100/s", "-o", "json")
-PATIENCE_S = 180
+TIMEOUT_S = 180
 
 
 @pytest.fixture(autouse=True)
 def app(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Redrive]:
     """A view of the project's ledger that knows nothing about its queues."""
     monkeypatch.chdir(tmp_path)
-    with Redrive() as made:
-        yield made
+    with Redrive() as application:
+        yield application
 
 
 @pytest.fixture
 def rabbit(rabbitmq_url: str) -> Iterator[Rabbit]:
-    with closing(Rabbit(rabbitmq_url)) as made:
-        yield made
+    with closing(Rabbit(rabbitmq_url)) as broker:
+        yield broker
 
 
 def start_replay(app: Redrive, **filters: Any) -> str:
     """Start a replay as a person at a terminal would."""
-    chosen = Selection(DeadLetterFilter(destination="orders", **filters), doubts_settled=True)
-    return app.plans.create(chosen, reason="fixed", start=True, attended=True).id
+    selection = Selection(DeadLetterFilter(destination="orders", **filters), doubts_settled=True)
+    return app.plans.create(selection, reason="fixed", start=True, attended=True).id
 
 
 def replay_all(app: Redrive) -> RedriveView:
     replay = start_replay(app)
-    until(lambda: app.plans.show(replay).state == "done", PATIENCE_S)
+    until(lambda: app.plans.show(replay).state == "done", TIMEOUT_S)
     return app.plans.show(replay)
 
 
@@ -86,15 +86,17 @@ def test_rabbitmq_dead_letters_appear_in_the_console_and_return_to_their_origin(
 
     assert run(*REPLAY).json["left_out"] == {"in_doubt": 3}
     with worker():
-        report = ok(*REPLAY, "--doubts-settled", "--wait", f"{PATIENCE_S}s").json
+        report = ok(*REPLAY, "--doubts-settled", "--wait", f"{TIMEOUT_S}s").json
     assert "not seen again" in browser.get(f"/redrives/{report['id']}").text
     returned = rabbit.consume(rabbit.orders)
-    assert sorted(one.body for one in returned) == sorted(bodies)
-    assert {one.headers.pop("redrive-id") for one in returned} == {one["delivery"] for one in listed}
-    for one in returned:
-        kept = {"application_headers": headers, "correlation_id": "c1", "priority": 3}
-        assert one.properties == {**kept, "delivery_mode": 2}
-        assert one.delivery_info["routing_key"] == "order.paid"
+    assert sorted(message.body for message in returned) == sorted(bodies)
+    assert {message.headers.pop("redrive-id") for message in returned} == {
+        dead_letter["delivery"] for dead_letter in listed
+    }
+    for message in returned:
+        original_properties = {"application_headers": headers, "correlation_id": "c1", "priority": 3}
+        assert message.properties == {**original_properties, "delivery_mode": 2}
+        assert message.delivery_info["routing_key"] == "order.paid"
     assert rabbit.depth(rabbit.sibling) == 0
     ok("verify")
 
@@ -112,7 +114,7 @@ def test_a_broken_consumer_receives_only_the_canary_and_siblings_nothing(rabbit:
         return app.plans.show(replay).state == "halted"
 
     with worker():
-        until(halted, PATIENCE_S)
+        until(halted, TIMEOUT_S)
     view = app.plans.show(replay)
     assert (len(received), view.failed, view.delivered, view.progress.to_go) == (20, 20, 0, 40)
     assert [rabbit.depth(queue) for queue in (rabbit.orders, rabbit.sibling, rabbit.dead)] == [0, 0, 0]
@@ -132,7 +134,7 @@ def test_a_letter_from_an_unconfigured_queue_can_be_replayed_once_it_is_added(ra
     import_letters()
     with worker():
         assert replay_all(app).delivered == 1
-    assert [one.body for one in rabbit.consume(rabbit.sibling)] == [b"invoice"]
+    assert [message.body for message in rabbit.consume(rabbit.sibling)] == [b"invoice"]
     assert rabbit.depth(rabbit.orders) == 0
 
 
@@ -153,10 +155,10 @@ def test_importing_under_sigkills_loses_nothing(rabbit: Rabbit, app: Redrive, co
         point = ("enqueue.before_commit:2", "enqueue.after_commit:2", "enqueue.after_commit:3")[kill % 3]
         before, process = stored(), spawn("dead", "import", "orders", cwd=Path.cwd(), REDRIVE_FAILPOINT=point)
         if kill % 3 == 2:
-            until(lambda before=before: stored() > before, PATIENCE_S)
+            until(lambda before=before: stored() > before, TIMEOUT_S)
             time.sleep(random.Random(kill).uniform(0, 0.03))
             process.kill()
-        assert finished(process, PATIENCE_S).code == -signal.SIGKILL
+        assert wait_for_exit(process, TIMEOUT_S).code == -signal.SIGKILL
     import_letters()
     letters = stored_bodies()
     assert sorted(body for body, category in letters if category != "possible_copy") == sorted(bodies)
@@ -191,7 +193,7 @@ def test_an_oversized_message_stays_in_the_broker_and_stops_the_import(
     assert stored_bodies() == [(b"small", "consumer_rejected")]
     assert app.ledger.read_sync(foreign_letters.queues)["orders"].stopped
     assert run("status", "-o", "json").json["queues"][0]["state"] == "import_stopped"
-    assert [one.body for one in until(lambda: rabbit.consume(rabbit.dead))] == [b"too large"]
+    assert [message.body for message in until(lambda: rabbit.consume(rabbit.dead))] == [b"too large"]
     import_letters()
     assert app.ledger.read_sync(foreign_letters.queues)["orders"].stopped is None
 
@@ -204,7 +206,7 @@ def test_nothing_is_read_by_a_dry_run_or_while_an_older_worker_runs(rabbit: Rabb
     assert "0.4.0" in run("dead", "import", "orders", "-o", "json").error["message"]
     for name in ("plain", "missing"):
         assert run("dead", "import", name, "-o", "json").error["param"] == "queue"
-    assert [one.delivery_info["redelivered"] for one in rabbit.consume(rabbit.dead)] == [False]
+    assert [message.delivery_info["redelivered"] for message in rabbit.consume(rabbit.dead)] == [False]
 
 
 class Sqs:
@@ -240,8 +242,8 @@ def test_an_sqs_message_without_room_for_an_id_returns_unchanged_and_is_recognis
         until(lambda: not sqs.receive() and import_letters()["imported"])
         replay = run(*REPLAY, "--wait", "0s").json["id"]
         with worker():
-            (returned,) = until(sqs.receive, PATIENCE_S)
-            until(lambda: not sqs.receive() and app.plans.show(replay).failed, PATIENCE_S)
+            (returned,) = until(sqs.receive, TIMEOUT_S)
+            until(lambda: not sqs.receive() and app.plans.show(replay).failed, TIMEOUT_S)
     assert (returned["Body"], returned["MessageAttributes"]) == ("order 7", attributes)
     assert returned["Attributes"]["MessageGroupId"] == "g"
 
@@ -266,12 +268,12 @@ def test_a_celery_task_fails_again_and_succeeds_after_a_fix(
     quiet = ("--without-gossip", "--without-mingle", "--without-heartbeat")
     environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])}
     with running(sys.executable, *celery, *quiet, env=environment), worker():
-        until(lambda: app.operations.dead_letters().items, PATIENCE_S)
+        until(lambda: app.operations.dead_letters().items, TIMEOUT_S)
         assert replay_all(app).failed == 1
         Path("charged").touch()
         Path("fixed").touch()
         start_replay(app, scope="shop.charge")
-        assert until(Path("charged").read_text, PATIENCE_S) == "task-7 7\n"
+        assert until(Path("charged").read_text, TIMEOUT_S) == "task-7 7\n"
     rows = app.ledger.read_sync(lambda tx: tx.rows("SELECT job_id, expires_at > 0, replays FROM foreign_letter"))
     assert rows == [("task-7", True, 0), ("task-7", True, 1)]
 
@@ -288,7 +290,7 @@ def test_a_bullmq_job_stays_in_the_failed_set_and_is_retried_in_place(app: Redri
         assert import_letters("--dry-run")["depth"] == 1
         replay = start_replay(app, scope="charge", category="job_failed")
         assert node_worker(table, 1, "fail") == jobs
-        until(lambda: app.plans.show(replay).failed, PATIENCE_S)
+        until(lambda: app.plans.show(replay).failed, TIMEOUT_S)
         start_replay(app)
         assert node_worker(table, 1) == jobs
     assert not any(b"broken consumer" in file.read_bytes() for file in Path().glob("redrive.db*"))

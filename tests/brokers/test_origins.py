@@ -14,7 +14,7 @@ import boto3
 import pytest
 import redis
 from tests.acceptance.cli_rig import ok, run, until
-from tests.acceptance.source_rig import working
+from tests.acceptance.source_rig import running_worker
 from tests.brokers.import_rig import Rabbit, configure
 from tests.brokers.support import connect, new_queue
 
@@ -52,7 +52,7 @@ def replay(app: Redrive) -> dict[str, int]:
     preview = app.plans.preview(EVERYTHING)
     expected = app.operations.status().dispositions["delivered"].count + preview.selected
     app.plans.create(EVERYTHING, reason="fixed", start=True, attended=True)
-    with working(app):
+    with running_worker(app):
         until(lambda: app.operations.status().dispositions["delivered"].count == expected)
     return dict(preview.left_out)
 
@@ -131,8 +131,8 @@ def test_two_default_origins_are_refused_before_anything_is_read(rabbit: Rabbit)
 def declare(rabbit: Rabbit, queue: str, target: str, exchange: str = "", **arguments: Any) -> str:
     """Declare a queue that dead-letters to ``target``. ``message_ttl`` stands for ``x-message-ttl``."""
     arguments |= {"dead_letter_exchange": exchange, "dead_letter_routing_key": target}
-    named = {f"x-{name.replace('_', '-')}": value for name, value in arguments.items()}
-    rabbit.channel.queue_declare(queue, durable=True, auto_delete=False, arguments=named)
+    x_arguments = {f"x-{name.replace('_', '-')}": value for name, value in arguments.items()}
+    rabbit.channel.queue_declare(queue, durable=True, auto_delete=False, arguments=x_arguments)
     return queue
 
 

@@ -13,7 +13,7 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.acceptance.cli_rig import finished, ok, spawn, until
+from tests.acceptance.cli_rig import ok, spawn, until, wait_for_exit
 from tests.brokers.support import connect, new_queue, node_worker
 from tests.services.process import free_port
 
@@ -158,7 +158,7 @@ def test_killed_workers_lose_no_message(request: pytest.FixtureRequest, create: 
                     until(lambda before=before: client.depth().ready > min(before, len(jobs) - 1), 120)
                 finally:
                     worker.kill()
-        assert finished(spawn("worker", "--until-idle", cwd=tmp_path), 240).code == 0
+        assert wait_for_exit(spawn("worker", "--until-idle", cwd=tmp_path), 240).code == 0
         copies = Counter(item.message.headers[ID_HEADER] for item in client.take(client.depth().ready))
     assert copies.keys() == {job.delivery_id for job in jobs}
     assert all(count <= app.operations.show(name).attempt for name, count in copies.items() if count > 1)

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from tests.acceptance.cli_rig import ok, run
-from tests.acceptance.source_rig import Source, logged
+from tests.acceptance.source_rig import Source, captured_log
 from tests.brokers.support import connect
 
 from redrive import Redrive
@@ -49,7 +49,7 @@ def test_nothing_runs_without_a_usable_start(stream: Source, app: Redrive, probl
     queues = stream.configure(**starts.get(problem, {}))
     if problem == "unacknowledged entries":
         stream.client.xreadgroup("legacy", "worker", {stream.queue: ">"}, 1)
-    with logged() as log:
+    with captured_log() as log:
         assert consume(app, queues) == []
     (finding,) = (check for check in run("check", "-o", "json").json["checks"] if check["check"] == "queue orders")
     assert finding["state"] == "failed"
@@ -68,7 +68,7 @@ def test_start_selects_the_first_entry(stream: Source, app: Redrive, start: str,
     ok("check")
 
 
-def test_a_group_that_has_read_nothing_needs_no_choice(stream: Source, app: Redrive) -> None:
+def test_start_is_not_required_if_existing_groups_have_read_nothing(stream: Source, app: Redrive) -> None:
     stream.client.xgroup_setid(stream.queue, "legacy", "0")
     assert consume(app, stream.configure()) == list(range(5))
 

@@ -15,32 +15,41 @@ from redrive import Redrive
 def read(app: Redrive) -> dict[str, Any]:
     """Each delivery with its payload and timeline; dead letters, destinations, schemas, limits and pauses."""
     operations = app.operations
-    found: dict[str, Any] = {
+    snapshot: dict[str, Any] = {
         view.id: {
             **view.as_dict(),
             "payload": operations.payload(view.id)[1].decode(),
-            "attempts": [one.as_dict() for one in operations.attempts(view.id)],
-            "timeline": [one.as_dict() for one in operations.timeline(view.id)],
+            "attempts": [attempt.as_dict() for attempt in operations.attempts(view.id)],
+            "timeline": [entry.as_dict() for entry in operations.timeline(view.id)],
         }
         for view in operations.search(limit=100).items
     }
-    found["dead"] = [one.as_dict() for one in operations.dead(limit=100).items]
-    found["dead counts"] = [one.as_dict() for one in operations.dead_counts()]
-    found["destinations"] = {
-        one.name: [one.destination_id, one.tenant, one.enabled, one.disabled_at, dict(one.settings.public())]
-        for one in app.destinations.list()
+    snapshot["dead"] = [dead_letter.as_dict() for dead_letter in operations.dead(limit=100).items]
+    snapshot["dead counts"] = [count.as_dict() for count in operations.dead_counts()]
+    snapshot["destinations"] = {
+        destination.name: [
+            destination.destination_id,
+            destination.tenant,
+            destination.enabled,
+            destination.disabled_at,
+            dict(destination.settings.public()),
+        ]
+        for destination in app.destinations.list()
     }
-    found["schemas"] = app.destinations.schemas()
+    snapshot["schemas"] = app.destinations.schemas()
     if hasattr(app, "limits"):
-        found["limits"] = [[one.kind, one.name, one.rate, one.max_waiting, one.weight] for one in app.limits.list()]
-        found["pauses"] = [one.as_dict() for one in operations.pausing.board().pauses]
+        snapshot["limits"] = [
+            [limit.kind, limit.name, limit.rate, limit.max_waiting, limit.weight] for limit in app.limits.list()
+        ]
+        snapshot["pauses"] = [pause.as_dict() for pause in operations.pausing.board().pauses]
     if hasattr(app, "plans"):
-        found["replays"] = [one.as_dict() for one in app.plans.list()]
-        found["tokens"] = [one.as_dict() for one in app.tokens.list()]
-        found["schedules"] = {
-            one.name: [run.as_dict() for run in app.schedules.history(one.name)] for one in app.schedules.list()
+        snapshot["replays"] = [plan.as_dict() for plan in app.plans.list()]
+        snapshot["tokens"] = [token.as_dict() for token in app.tokens.list()]
+        snapshot["schedules"] = {
+            schedule.name: [run.as_dict() for run in app.schedules.history(schedule.name)]
+            for schedule in app.schedules.list()
         }
-    plain: dict[str, Any] = json.loads(json.dumps(found))
+    plain: dict[str, Any] = json.loads(json.dumps(snapshot))
     return plain
 
 

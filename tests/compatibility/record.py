@@ -42,13 +42,13 @@ LAST_WITH_INTERNALS = Version("0.6.0.dev0+1167db8")
 
 def main(version: str, commit: str | None = None) -> None:
     """Write the release's folder anew."""
-    place = HERE / version
+    release_dir = HERE / version
     with TemporaryDirectory() as folder:
         source = Path(folder)
         extract(commit or commits()[version], source)
-        session(source, place)
+        session(source, release_dir)
         if Version(version) >= FIRST_WITH_A_SURFACE:
-            surface(source, place, public_only=Version(version) > LAST_WITH_INTERNALS)
+            surface(source, release_dir, public_only=Version(version) > LAST_WITH_INTERNALS)
             typed = ROOT / "tests" / "typing" / f"api_{re.sub('[.+]', '_', version)}.py"
             shutil.copy(source / "tests" / "typing" / "api.py", typed)
 
@@ -57,7 +57,7 @@ def commits(since: str = "0") -> dict[str, str]:
     """Map each release and baseline, starting at version ``since``, to its commit."""
     tables = tomllib.loads((ROOT / "releases.toml").read_text(encoding="utf-8"))
     builds = tables["release"] + tables["baseline"]
-    return {one["version"]: one["commit"] for one in builds if Version(one["version"]) >= Version(since)}
+    return {build["version"]: build["commit"] for build in builds if Version(build["version"]) >= Version(since)}
 
 
 def extract(commit: str, folder: Path) -> None:
@@ -67,25 +67,27 @@ def extract(commit: str, folder: Path) -> None:
         archive.extractall(folder)
 
 
-def session(source: Path, place: Path) -> None:
+def session(source: Path, release_dir: Path) -> None:
     """What the commands of its session answer, and the ledgers that they leave behind.
 
     They are played several times, to see what is another answer each time.
     """
-    commands = [step.command for step in transcript.read(place / "session.txt")]
-    played = []
+    commands = [step.command for step in transcript.read(release_dir / "session.txt")]
+    runs = []
     with PostgresServer.start(durable=False) as server:
-        for on_postgres in (False, False, True, True) if Version(place.name) >= FIRST_ON_POSTGRES else (False, False):
+        for on_postgres in (
+            (False, False, True, True) if Version(release_dir.name) >= FIRST_ON_POSTGRES else (False, False)
+        ):
             with TemporaryDirectory() as folder:
-                transcript.lay_out(place, Path(folder))
+                transcript.lay_out(release_dir, Path(folder))
                 url = server.url(server.create_database()) if on_postgres else f"sqlite:///{folder}/shop.db"
-                played.append(transcript.play(commands, Path(folder), source / "src", {"REDRIVE_LEDGER": url}))
+                runs.append(transcript.play(commands, Path(folder), source / "src", {"REDRIVE_LEDGER": url}))
                 text = postgres_dump(server, url) if on_postgres else sqlite_dump(Path(folder) / "shop.db")
-                told = run(source, "evidence", url)
+                description = run(source, "evidence", url)
             kind = "postgresql" if on_postgres else "sqlite"
-            (place / f"{kind}.sql").write_text(text, encoding="utf-8")
-            (place / f"{kind}.json").write_text(told, encoding="utf-8")
-    transcript.write(place / "session.txt", transcript.merged(*played))
+            (release_dir / f"{kind}.sql").write_text(text, encoding="utf-8")
+            (release_dir / f"{kind}.json").write_text(description, encoding="utf-8")
+    transcript.write(release_dir / "session.txt", transcript.merged(*runs))
 
 
 def sqlite_dump(file: Path) -> str:
@@ -103,15 +105,15 @@ def postgres_dump(server: PostgresServer, url: str) -> str:
     command = [server.bin / "pg_dump", "--inserts", "--no-owner", "--no-privileges", url]
     text = subprocess.run(command, check=True, capture_output=True, text=True).stdout
     text = re.sub(r"^--\n-- Name: .*\n--\n+|^\\(?:un)?restrict .*\n", "", text, flags=re.MULTILINE)
-    _, begin, rest = text.partition("CREATE SCHEMA")
-    return f"SET check_function_bodies = false;\nSET search_path = '';\n{begin}{rest}"
+    _, begin, remainder = text.partition("CREATE SCHEMA")
+    return f"SET check_function_bodies = false;\nSET search_path = '';\n{begin}{remainder}"
 
 
-def run(source: Path, module: str, *arguments: str, told: str = "", interpreter: str = sys.executable) -> str:
+def run(source: Path, module: str, *arguments: str, stdin_text: str = "", interpreter: str = sys.executable) -> str:
     """What a module of this folder prints when it runs with a release's own code."""
     return subprocess.run(
         [interpreter, "-P", "-m", f"tests.compatibility.{module}", *arguments],
-        input=told,
+        input=stdin_text,
         env={**os.environ, "PYTHONPATH": f"{source / 'src'}{os.pathsep}{ROOT}"},
         stdout=subprocess.PIPE,
         check=True,
@@ -119,9 +121,9 @@ def run(source: Path, module: str, *arguments: str, told: str = "", interpreter:
     ).stdout
 
 
-def surface(source: Path, place: Path, *, public_only: bool) -> None:
+def surface(source: Path, release_dir: Path, *, public_only: bool) -> None:
     """What can be imported and called, and what the command line takes."""
-    trees = [*documented(source), *(ast.parse(file.read_bytes()) for file in place.glob("*.py"))]
+    trees = [*documented(source), *(ast.parse(file.read_bytes()) for file in release_dir.glob("*.py"))]
     imports = {
         (node.module, name.name)
         for tree in trees
@@ -135,18 +137,18 @@ def surface(source: Path, place: Path, *, public_only: bool) -> None:
     errors = ast.parse((source / "src" / "redrive" / "errors.py").read_text(encoding="utf-8"))
     imports |= {("redrive.errors", node.name) for node in errors.body if isinstance(node, ast.ClassDef)}
     calls = [node.func for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Call)]
-    called = {function.id for function in calls if isinstance(function, ast.Name)}
-    asked = json.dumps({"imports": sorted(imports), "called": sorted(called), "public_only": public_only})
-    told = json.loads(run(source, "surface", told=asked))
-    write_library(place, told["library"])
-    (place / "command_line.txt").write_text(told["command_line"], encoding="utf-8")
+    called_names = {function.id for function in calls if isinstance(function, ast.Name)}
+    request = json.dumps({"imports": sorted(imports), "called": sorted(called_names), "public_only": public_only})
+    response = json.loads(run(source, "surface", stdin_text=request))
+    write_library(release_dir, response["library"])
+    (release_dir / "command_line.txt").write_text(response["command_line"], encoding="utf-8")
 
 
-def write_library(place: Path, library: str) -> None:
+def write_library(release_dir: Path, library: str) -> None:
     """Write a description of a Python interface to a folder's ``library.pyi``."""
     head = "# ruff: noqa\n# What the documentation of this release imports, and what is reached from there.\n"
-    (place / "library.pyi").write_text(head + library, encoding="utf-8")
-    subprocess.run([sys.executable, "-m", "ruff", "format", "-q", place / "library.pyi"], cwd=ROOT, check=True)
+    (release_dir / "library.pyi").write_text(head + library, encoding="utf-8")
+    subprocess.run([sys.executable, "-m", "ruff", "format", "-q", release_dir / "library.pyi"], cwd=ROOT, check=True)
 
 
 def documented(source: Path) -> Iterator[ast.Module]:

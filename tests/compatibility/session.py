@@ -44,31 +44,31 @@ def play(lines: list[str]) -> list[dict[str, Any]]:
     folder = Path(".session").absolute()
     folder.mkdir()
     warm_up()
-    done: list[dict[str, Any]] = []
+    results: list[dict[str, Any]] = []
     background: list[tuple[int, dict[str, Any], Path]] = []
     for number, line in enumerate(lines):
         for variable, prefix in (("ID", "dlv"), ("REPLAY", "rdr"), ("TOKEN", "tok")):
-            if done and (found := re.search(rf"\b{prefix}_[0-9a-z]{{8,}}", done[-1]["out"])):
-                os.environ[variable] = found[0]
+            if results and (match := re.search(rf"\b{prefix}_[0-9a-z]{{8,}}", results[-1]["out"])):
+                os.environ[variable] = match[0]
         words = [os.path.expandvars(word) for word in shlex.split(line.removeprefix(RELEASED).rstrip(" &"))]
-        place = folder / str(number)
+        output_path = folder / str(number)
         child = os.fork()
         if child == 0:
-            become(words, place, os.environ.get("RELEASED_SOURCE") if line.startswith(RELEASED) else None)
-        done.append({"command": line, "status": 0, "out": "", "err": ""})
+            exec_command(words, output_path, os.environ.get("RELEASED_SOURCE") if line.startswith(RELEASED) else None)
+        results.append({"command": line, "status": 0, "out": "", "err": ""})
         if line.endswith("&"):
-            background.append((child, done[-1], place))
+            background.append((child, results[-1], output_path))
             if words[0] == "python":
                 wait_for(int(os.environ["PORT"]))
             continue
-        done[-1]["status"] = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
-        tell(done[-1], place)
-    for child, about, place in background:
+        results[-1]["status"] = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+        collect_output(results[-1], output_path)
+    for child, result, output_path in background:
         os.kill(child, signal.SIGTERM)
         status = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
-        about["status"] = status if about["command"].removeprefix(RELEASED).startswith("redrive") else 0
-        tell(about, place)
-    return done
+        result["status"] = status if result["command"].removeprefix(RELEASED).startswith("redrive") else 0
+        collect_output(result, output_path)
+    return results
 
 
 def warm_up() -> None:
@@ -101,15 +101,17 @@ def wait_for(port: int) -> None:
         time.sleep(0.01)
 
 
-def tell(about: dict[str, Any], place: Path) -> None:
+def collect_output(result: dict[str, Any], output_path: Path) -> None:
     """Take over what a command printed."""
-    about["out"], about["err"] = (place.with_suffix(end).read_text(encoding="utf-8") for end in (".out", ".err"))
+    result["out"], result["err"] = (
+        output_path.with_suffix(end).read_text(encoding="utf-8") for end in (".out", ".err")
+    )
 
 
-def become(words: list[str], place: Path, source: str | None) -> None:
+def exec_command(words: list[str], output_path: Path, source: str | None) -> None:
     """Be this command, and nothing else, until the process ends. ``source`` selects another release."""
     for number, end in ((1, ".out"), (2, ".err")):
-        file = os.open(place.with_suffix(end), os.O_WRONLY | os.O_CREAT)
+        file = os.open(output_path.with_suffix(end), os.O_WRONLY | os.O_CREAT)
         os.dup2(file, number)
     status: int | str | None = 0
     try:

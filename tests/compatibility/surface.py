@@ -79,7 +79,7 @@ INNER: Final = frozenset(
 SPECIAL: Final = frozenset({"__enter__", "__exit__"})
 
 
-class Shown:
+class RawRepr:
     """A default or a type that a signature prints as this text."""
 
     def __init__(self, text: str) -> None:
@@ -100,42 +100,44 @@ class Member:
 
 
 def library(
-    imports: Sequence[tuple[str, str]], called: set[str], package: str = "redrive", internal: tuple[str, ...] = ()
+    imports: Sequence[tuple[str, str]], called_names: set[str], package: str = "redrive", internal: tuple[str, ...] = ()
 ) -> str:
     """These (module, name) and every class that their users hand in or get back, which they import from its own module.
 
-    A class is shown with its constructor if users call it: those ``called``, and what a function takes. Classes and
+    A class is shown with its constructor if users call it: those ``called_names``, and what a function takes. Classes and
     inherited members from outside ``package`` are left out, and so are classes in ``internal`` modules that are not
     among the imports.
     """
     imported = [(name, getattr(__import__(module, fromlist=[name]), name)) for module, name in imports]
-    found = dict(imported)
+    objects = dict(imported)
     classes = {_label(value): value for _, value in imported if inspect.isclass(value)}
-    functions = {name: _function(name, value, None) for name, value in found.items() if inspect.isfunction(value)}
+    functions = {name: _function(name, value, None) for name, value in objects.items() if inspect.isfunction(value)}
     built, before = (
-        {value for name, value in imported if {name, released_names(name)} & called and inspect.isclass(value)},
+        {value for name, value in imported if {name, released_names(name)} & called_names and inspect.isclass(value)},
         -1,
     )
     while before != (before := len(classes) + len(built)):
-        bodies = {name: list(_members(one, one in built, package)) for name, one in classes.items()}
+        bodies = {name: list(_members(cls, cls in built, package)) for name, cls in classes.items()}
         for member in [*functions.values(), *(member for body in bodies.values() for member in body)]:
             built |= member.takes
-            for one in member.takes | member.gives:
-                is_public = one.__module__.startswith(package) and not one.__module__.startswith(internal)
-                if is_public and classes.setdefault(_label(one), one) is not one:
-                    raise ValueError(f"two classes are called {_label(one)}")
-    places = {(module, name) for module, name in imports} | {(one.__module__, one.__name__) for one in classes.values()}
-    header = "".join(f"from {module} import {name}\n" for module, name in sorted(places))
+            for cls in member.takes | member.gives:
+                is_public = cls.__module__.startswith(package) and not cls.__module__.startswith(internal)
+                if is_public and classes.setdefault(_label(cls), cls) is not cls:
+                    raise ValueError(f"two classes are called {_label(cls)}")
+    import_paths = {(module, name) for module, name in imports} | {
+        (cls.__module__, cls.__name__) for cls in classes.values()
+    }
+    header = "".join(f"from {module} import {name}\n" for module, name in sorted(import_paths))
     lines = [
         f"{name}: {type(value).__name__}"
-        for name, value in sorted(found.items())
+        for name, value in sorted(objects.items())
         if not inspect.isclass(value) and name not in functions
     ]
     lines += [functions[name].text for name in sorted(functions)]
     for name, body in sorted(bodies.items()):
         bases = ", ".join(_bases(classes[name]))
-        inside = "\n".join(member.text for member in body) or "..."
-        lines.append(f"class {name}{bases and f'({bases})'}:\n{textwrap.indent(inside, '    ')}")
+        class_body = "\n".join(member.text for member in body) or "..."
+        lines.append(f"class {name}{bases and f'({bases})'}:\n{textwrap.indent(class_body, '    ')}")
     return header + released_names("\n".join(lines)) + "\n"
 
 
@@ -144,31 +146,33 @@ def released_names(text: str) -> str:
     return re.sub(r"\w+", lambda word: RELEASED_NAMES.get(word[0], word[0]), text)
 
 
-def _label(one: type) -> str:
+def _label(cls: type) -> str:
     """Return the class name, prefixed with its package if another package uses the same name."""
-    name = released_names(one.__name__)
+    name = released_names(cls.__name__)
     if name in ("Finding", "Reason"):
-        return f"{one.__module__.split('.')[1]}_{name}"
-    return f"testing_{name}" if one.__module__.startswith("redrive.testing") else name
+        return f"{cls.__module__.split('.')[1]}_{name}"
+    return f"testing_{name}" if cls.__module__.startswith("redrive.testing") else name
 
 
-def _bases(one: type) -> list[str]:
+def _bases(cls: type) -> list[str]:
     """What ``except``, and a comparison with text or a number, rely on."""
-    if issubclass(one, BaseException):
-        return [base.__name__ for base in one.__mro__[1:-1]]
-    return [base.__name__ for base in (int, str) if issubclass(one, base)]
+    if issubclass(cls, BaseException):
+        return [base.__name__ for base in cls.__mro__[1:-1]]
+    return [base.__name__ for base in (int, str) if issubclass(cls, base)]
 
 
-def _members(one: type, built: bool, package: str) -> Iterator[Member]:
+def _members(cls: type, built: bool, package: str) -> Iterator[Member]:
     """What users may say of it. What it inherits from redrive's own classes is its own."""
-    if issubclass(one, Enum):
-        yield from (Member(name, f"{name} = {plain(member.value)}") for name, member in one.__members__.items())
+    if issubclass(cls, Enum):
+        yield from (
+            Member(name, f"{name} = {default_expression(member.value)}") for name, member in cls.__members__.items()
+        )
         return
     seen = set[str]()
-    for owner in [base for base in one.__mro__ if base.__module__.startswith(package)]:
+    for owner in [base for base in cls.__mro__ if base.__module__.startswith(package)]:
         for name, value in _declared(owner).items():
-            wanted = name in SPECIAL or (name == "__init__" and built) or not name.startswith("_")
-            if wanted and name not in seen and not {name, f"{_label(one)}.{name}"} & INNER:
+            is_public = name in SPECIAL or (name == "__init__" and built) or not name.startswith("_")
+            if is_public and name not in seen and not {name, f"{_label(cls)}.{name}"} & INNER:
                 seen.add(name)
                 yield _member(name, value, owner)
 
@@ -176,49 +180,54 @@ def _members(one: type, built: bool, package: str) -> Iterator[Member]:
 @functools.cache
 def _declared(owner: type) -> dict[str, Any]:
     """What a class declares and what its constructor sets: a function, a property, or text about a value."""
-    found: dict[str, Any] = {}
+    members: dict[str, Any] = {}
     for name, value in vars(owner).items():
         if isinstance(value, property | staticmethod | classmethod) or inspect.isfunction(value):
-            found[name] = value
+            members[name] = value
         elif issubclass(owner, BaseException) and name in ("code", "exit_status", "http_status"):
-            found[name] = f"= {plain(value)}"
+            members[name] = f"= {default_expression(value)}"
     if is_dataclass(owner):
-        found |= {one.name: f": {_type(one.type)}" for one in fields(owner)}
+        members |= {field.name: f": {_type(field.type)}" for field in fields(owner)}
     elif issubclass(owner, tuple | dict):  # a NamedTuple or a TypedDict
-        found |= {name: f": {_type(kind)}" for name, kind in inspect.get_annotations(owner).items()}
-        found |= {"__init__": owner.__new__} if issubclass(owner, tuple) else {}
+        members |= {name: f": {_type(kind)}" for name, kind in inspect.get_annotations(owner).items()}
+        members |= {"__init__": owner.__new__} if issubclass(owner, tuple) else {}
     elif inspect.isfunction(vars(owner).get("__init__")):
         tree = ast.parse(textwrap.dedent(inspect.getsource(vars(owner)["__init__"])))
         for node in ast.walk(tree):
             if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store):
-                found.setdefault(node.attr, ": Any")
-    return found
+                members.setdefault(node.attr, ": Any")
+    return members
 
 
 def _member(name: str, value: Any, owner: type) -> Member:
     if isinstance(value, str):
         return Member(name, f"{name}{value}", gives=_classes(owner, value[2:] if value.startswith(":") else "None"))
     if isinstance(value, property):
-        shown = _type(inspect.signature(value.fget).return_annotation)  # type: ignore[arg-type]
-        return Member(name, f"{name}: {shown}", gives=_classes(owner, shown))
+        type_text = _type(inspect.signature(value.fget).return_annotation)  # type: ignore[arg-type]
+        return Member(name, f"{name}: {type_text}", gives=_classes(owner, type_text))
     function = value.__func__ if isinstance(value, staticmethod | classmethod) else value
     return _function(name, function, owner, f"@{type(value).__name__}\n" if function is not value else "")
 
 
-def _function(name: str, function: Callable[..., Any], owner: type | None, before: str = "") -> Member:
+def _function(name: str, function: Callable[..., Any], owner: type | None, prefix: str = "") -> Member:
     signature = inspect.signature(function)
-    takes, parameters = frozenset[type](), []
-    for one in signature.parameters.values():
-        if one.annotation is not one.empty:
-            takes |= _classes(owner or function, _type(one.annotation))
-            one = one.replace(annotation=Shown(_type(one.annotation)))
-        if one.default is not one.empty:
-            one = one.replace(default=Shown(plain(one.default)))
-        parameters.append(one)
-    gives = "None" if signature.return_annotation is signature.empty else _type(signature.return_annotation)
-    shown = signature.replace(parameters=parameters, return_annotation=Shown(gives))
-    word = "async def" if inspect.iscoroutinefunction(function) else "def"
-    return Member(name, f"{before}{word} {name}{shown}: ...", takes, _classes(owner or function, gives))
+    argument_classes, parameters = frozenset[type](), []
+    for parameter in signature.parameters.values():
+        if parameter.annotation is not parameter.empty:
+            argument_classes |= _classes(owner or function, _type(parameter.annotation))
+            parameter = parameter.replace(annotation=RawRepr(_type(parameter.annotation)))
+        if parameter.default is not parameter.empty:
+            parameter = parameter.replace(default=RawRepr(default_expression(parameter.default)))
+        parameters.append(parameter)
+    return_type = "None" if signature.return_annotation is signature.empty else _type(signature.return_annotation)
+    rendered_signature = signature.replace(parameters=parameters, return_annotation=RawRepr(return_type))
+    keyword = "async def" if inspect.iscoroutinefunction(function) else "def"
+    return Member(
+        name,
+        f"{prefix}{keyword} {name}{rendered_signature}: ...",
+        argument_classes,
+        _classes(owner or function, return_type),
+    )
 
 
 def _type(annotation: Any) -> str:
@@ -227,12 +236,16 @@ def _type(annotation: Any) -> str:
 
 
 @functools.cache
-def _classes(where: Any, annotation: str) -> frozenset[type]:
+def _classes(owner: Any, annotation: str) -> frozenset[type]:
     """The classes of redrive's that an annotation names, as the module that says it understands them."""
-    module = sys.modules[where.__module__]
+    module = sys.modules[owner.__module__]
     names = {node.id for node in ast.walk(ast.parse(annotation, mode="eval")) if isinstance(node, ast.Name)}
-    found = {getattr(module, name, None) or _imported(module).get(name, lambda: None)() for name in names}
-    return frozenset(one for one in found if inspect.isclass(one) and one.__module__.startswith("redrive"))
+    candidates = {getattr(module, name, None) or _imported(module).get(name, lambda: None)() for name in names}
+    return frozenset(
+        candidate
+        for candidate in candidates
+        if inspect.isclass(candidate) and candidate.__module__.startswith("redrive")
+    )
 
 
 @functools.cache
@@ -250,17 +263,19 @@ def _attribute(module: str, name: str) -> Any:
     return getattr(import_module(module), name, None)
 
 
-def plain(value: Any) -> str:
+def default_expression(value: Any) -> str:
     """A default as an expression: the same text in every process."""
     if isinstance(value, Enum):
         return f"{released_names(type(value).__name__)}.{value.name}"
     if is_dataclass(value) and not isinstance(value, type):
-        shown = ", ".join(f"{one.name}={plain(getattr(value, one.name))}" for one in fields(value))
-        return f"{type(value).__name__}({shown})"
+        arguments = ", ".join(
+            f"{field.name}={default_expression(getattr(value, field.name))}" for field in fields(value)
+        )
+        return f"{type(value).__name__}({arguments})"
     if type(value).__name__ == "_HAS_DEFAULT_FACTORY_CLASS" or value is MISSING:
         return "..."
     if isinstance(value, tuple | list):
-        return repr(type(value)(Shown(plain(one)) for one in value))
+        return repr(type(value)(RawRepr(default_expression(element)) for element in value))
     if value is None or isinstance(value, bool | int | float | str | bytes):
         return repr(value)
     return str(getattr(value, "__name__", f"{type(value).__name__}()"))
@@ -269,9 +284,9 @@ def plain(value: Any) -> str:
 def command_line(app: Typer, name: str = "redrive") -> str:
     """Each command, and below it each argument and option: its names, its type and its default, if it has one."""
     text = "" if app.registered_callback is None else _command(name, app.registered_callback.callback)
-    for command in sorted(app.registered_commands, key=lambda one: str(one.name)):
+    for command in sorted(app.registered_commands, key=lambda info: str(info.name)):
         text += "" if command.hidden else _command(f"{name} {command.name}", command.callback)
-    for group in sorted(app.registered_groups, key=lambda one: str(one.name)):
+    for group in sorted(app.registered_groups, key=lambda info: str(info.name)):
         assert group.typer_instance is not None
         text += command_line(group.typer_instance, f"{name} {group.name}")
     return text
@@ -280,19 +295,19 @@ def command_line(app: Typer, name: str = "redrive") -> str:
 def _command(name: str, function: Callable[..., Any] | None) -> str:
     assert function is not None
     lines = []
-    for one in inspect.signature(function).parameters.values():
-        if get_origin(one.annotation) is not Annotated:
+    for parameter in inspect.signature(function).parameters.values():
+        if get_origin(parameter.annotation) is not Annotated:
             continue  # Typer's own context
-        kind, told = get_args(one.annotation)[:2]
-        if told.hidden:
+        kind, info = get_args(parameter.annotation)[:2]
+        if info.hidden:
             continue
         # Inside Annotated, Typer keeps the first name as the default.
-        names = "/".join(text for text in (told.default, *(told.param_decls or ())) if isinstance(text, str))
-        if isinstance(told, ArgumentInfo):
-            names = str(told.metavar or one.name.upper())
+        names = "/".join(text for text in (info.default, *(info.param_decls or ())) if isinstance(text, str))
+        if isinstance(info, ArgumentInfo):
+            names = str(info.metavar or parameter.name.upper())
         elif not names:
-            names = f"--{one.name.replace('_', '-')}"
-        default = "" if one.default in (one.empty, ...) else f" = {plain(one.default)}"
+            names = f"--{parameter.name.replace('_', '-')}"
+        default = "" if parameter.default in (parameter.empty, ...) else f" = {default_expression(parameter.default)}"
         lines.append(f"    {names}: {_values(kind)}{default}\n")
     return f"{name}\n{''.join(lines)}"
 
@@ -300,9 +315,9 @@ def _command(name: str, function: Callable[..., Any] | None) -> str:
 def _values(kind: Any) -> str:
     """A type as text; of a choice, every word that may be given."""
     if isinstance(kind, type) and issubclass(kind, Enum):
-        return " | ".join(repr(one.value) for one in kind)
+        return " | ".join(repr(member.value) for member in kind)
     if get_args(kind) and get_origin(kind) is not list:
-        return " | ".join(_values(one) for one in get_args(kind))
+        return " | ".join(_values(alternative) for alternative in get_args(kind))
     return "None" if kind in (None, type(None)) else inspect.formatannotation(kind)
 
 

@@ -21,8 +21,8 @@ def test_timeline_item_keeps_its_field_order() -> None:
 
 def test_requests_keep_their_filters() -> None:
     shared = "tenant scope destination handler event_type category since until ambiguous redrive"
-    for request, own in ((Which, ""), (Wanted, "event_id key"), (DeadOnes, "cause status generation")):
-        for name in f"{shared} {own}".split():
+    for request, extra_filters in ((Which, ""), (Wanted, "event_id key"), (DeadOnes, "cause status generation")):
+        for name in f"{shared} {extra_filters}".split():
             assert getattr(request(), name) is None
             assert getattr(request(**{name: "given"}), name) == "given"
 

@@ -28,13 +28,13 @@ from redrive.worker.settings import WorkerSettings
 
 HERE = Path(__file__).parent
 HANDLERS = ("welcome", "invoice", "call", "book", "sweep", "import", "mail", "sync", "die", "report")
-DONE: dict[str, list[tuple[str, Any, Key, str]]] = {
+FINISHED_JOBS: dict[str, list[tuple[str, Any, Key, str]]] = {
     "0.1.0": [("welcome", {"name": "Ada"}, "user-7", "default"), ("invoice", {"amount": 5}, ("order", 1), "acme")],
     "0.2.0": [("report", {"year": "last"}, "last year", "default")],  # only its identity is kept
     "0.3.0": [("report", {"year": "last"}, "last year", "default"), ("mail", {"name": "Ada"}, ("user", 7), "gold")],
 }
 """Work that each ledger knows: (handler, payload, key, tenant)."""
-RELEASES = list(DONE)
+RELEASES = list(FINISHED_JOBS)
 ANN = Actor("ann", Role.ADMIN, "cli")
 """Earlier releases knew no roles: her entries go on where theirs end."""
 
@@ -42,72 +42,83 @@ ANN = Actor("ann", Role.ADMIN, "cli")
 def check(release: str, description: str, url: str) -> None:
     """Take over the ledger at ``url``, which the release's own code has left and described."""
     before = json.loads(description)
-    with receiver() as there:
+    with receiver() as server:
         # A short lease: what the release left leased is lost, and a worker that starts waits for others in proportion.
         worker = WorkerSettings(slots=10, solo_children=0, lease_s=2)
         app = Redrive(url, clock=soon_after(before), worker=worker)
-        app.address_policy = AddressPolicy.build(["127.0.0.0/8"], [there.port], allow_http=True)
-        ran: list[str] = []
+        app.address_policy = AddressPolicy.build(["127.0.0.0/8"], [server.port], allow_http=True)
+        executed_ids: list[str] = []
         for name in HANDLERS:
-            app.handler(name, decoders={1: bytes.decode, 2: bytes.decode})(lambda ctx, _: ran.append(ctx.delivery_id))
+            app.handler(name, decoders={1: bytes.decode, 2: bytes.decode})(
+                lambda ctx, _: executed_ids.append(ctx.delivery_id)
+            )
         with app:
             app.init()
-            missed = transcript.missed("the ledger", before, evidence.read(app))
-            assert [text for text in missed if not is_doubt(text, before)] == []
+            differences = transcript.missed("the ledger", before, evidence.read(app))
+            assert [text for text in differences if not is_ambiguity_correction(text, before)] == []
             assert app.operations.verify().problems == ()
-            old = app.audit.verify()
-            assert (old.ok, old.entries > 5) == (True, True)
-            assert len(app.audit.list(limit=100).items) == old.entries
-            for handler, payload, key, tenant in DONE[release]:
+            audit_report = app.audit.verify()
+            assert (audit_report.ok, audit_report.entries > 5) == (True, True)
+            assert len(app.audit.list(limit=100).items) == audit_report.entries
+            for handler, payload, key, tenant in FINISHED_JOBS[release]:
                 assert not app.enqueue(handler, payload, key=key, tenant=tenant).created
-            let_go(app, there.url("/200"))
+            unblock_all_work(app, server.url("/200"))
             asyncio.run(app.work(until_idle=True))
             after = evidence.read(app)
             assert app.operations.verify().problems == ()
-            assert app.audit.verify(old.checkpoint or "").ok
-    live = {one for one, told in before.items() if one[:4] == "dlv_" and told["disposition"] in ("waiting", "leased")}
+            assert app.audit.verify(audit_report.checkpoint or "").ok
+    live = {
+        delivery_id
+        for delivery_id, delivery in before.items()
+        if delivery_id[:4] == "dlv_" and delivery["disposition"] in ("waiting", "leased")
+    }
     assert len(live) > 2
-    assert {after[one]["disposition"] for one in live} == {"delivered"}
-    assert live == {*ran, *(headers["webhook-id"] for _, headers, _ in there.seen)}
-    for one in before.keys() & after.keys() - live:
-        if one.startswith("dlv_"):
-            assert list(transcript.missed("attempts", before[one]["attempts"], after[one]["attempts"])) == []
-            assert after[one]["disposition"] == before[one]["disposition"]
+    assert {after[delivery_id]["disposition"] for delivery_id in live} == {"delivered"}
+    assert live == {*executed_ids, *(headers["webhook-id"] for _, headers, _ in server.seen)}
+    for delivery_id in before.keys() & after.keys() - live:
+        if delivery_id.startswith("dlv_"):
+            assert (
+                list(transcript.missed("attempts", before[delivery_id]["attempts"], after[delivery_id]["attempts"]))
+                == []
+            )
+            assert after[delivery_id]["disposition"] == before[delivery_id]["disposition"]
 
 
-def is_doubt(text: str, before: dict[str, Any]) -> bool:
+def is_ambiguity_correction(text: str, before: dict[str, Any]) -> bool:
     """Earlier releases said wrongly that no exception which nobody classified had taken effect."""
-    told = text.endswith("ambiguous was False, and is True")
-    found = re.match(r"the ledger\.(?:dead\[(\d+)\]|(dlv_\w+))\.", text) if told else None
-    if found is None:
+    became_ambiguous = text.endswith("ambiguous was False, and is True")
+    match = re.match(r"the ledger\.(?:dead\[(\d+)\]|(dlv_\w+))\.", text) if became_ambiguous else None
+    if match is None:
         return False
-    ends = before[found[2]]["attempts"] if found[2] else [before["dead"][int(found[1])]]
-    return any(end["category"] == "handler_error" for end in ends)
+    outcomes = before[match[2]]["attempts"] if match[2] else [before["dead"][int(match[1])]]
+    return any(outcome["category"] == "handler_error" for outcome in outcomes)
 
 
-def soon_after(told: dict[str, Any]) -> Callable[[], int]:
+def soon_after(snapshot: dict[str, Any]) -> Callable[[], int]:
     """A clock that goes on an hour and a half after a ledger was left: its work is due, and has not grown too old."""
-    times = [entry["at"] for one in told.values() if "timeline" in one for entry in one["timeline"]]
-    left = datetime.fromisoformat(max(times)).timestamp() + 5400 - time.monotonic()
-    return lambda: int((left + time.monotonic()) * 1_000_000)
+    times = [entry["at"] for delivery in snapshot.values() if "timeline" in delivery for entry in delivery["timeline"]]
+    offset_s = datetime.fromisoformat(max(times)).timestamp() + 5400 - time.monotonic()
+    return lambda: int((offset_s + time.monotonic()) * 1_000_000)
 
 
-def let_go(app: Redrive, url: str) -> None:
+def unblock_all_work(app: Redrive, url: str) -> None:
     """End what keeps work back: holds, pauses, and destinations that are disabled or not there any more."""
     for pause in app.operations.pausing.board().pauses:
         app.operations.pausing.resume(Gate(GateKind[pause.kind.upper()], pause.name), reason="the upgrade is done")
     for view in app.operations.search(limit=100).items:
         if view.hold == "operator":
             app.operations.pausing.release(view.id, reason="the upgrade is done")
-    for one in app.destinations.list():
-        app.destinations.change(one.name, replace(one.settings, url=url, secrets=()), tenant=one.tenant, actor=ANN)
-        app.destinations.enable(one.name, tenant=one.tenant)
+    for destination in app.destinations.list():
+        app.destinations.change(
+            destination.name, replace(destination.settings, url=url, secrets=()), tenant=destination.tenant, actor=ANN
+        )
+        app.destinations.enable(destination.name, tenant=destination.tenant)
 
 
 @pytest.mark.promise("deploy-earlier-ledger")
 @pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.full_except("0.3.0")
-def test_a_sqlite_ledger_is_taken_over_whole_and_worked_off(release: str, tmp_path: Path) -> None:
+def test_released_sqlite_ledger_is_upgraded_intact_and_drained(release: str, tmp_path: Path) -> None:
     with closing(sqlite3.connect(tmp_path / "ledger.db")) as connection:
         connection.executescript((HERE / release / "sqlite.sql").read_text(encoding="utf-8"))
     check(release, (HERE / release / "sqlite.json").read_text(encoding="utf-8"), f"sqlite:///{tmp_path / 'ledger.db'}")
@@ -116,7 +127,7 @@ def test_a_sqlite_ledger_is_taken_over_whole_and_worked_off(release: str, tmp_pa
 @pytest.mark.promise("deploy-earlier-ledger")
 @pytest.mark.parametrize("release", RELEASES[1:])
 @pytest.mark.full_except("0.3.0")
-def test_a_postgresql_ledger_is_taken_over_whole_and_worked_off(release: str, database: str) -> None:
+def test_released_postgresql_ledger_is_upgraded_intact_and_drained(release: str, database: str) -> None:
     with psycopg.connect(database) as connection:
         connection.execute((HERE / release / "postgresql.sql").read_bytes())
     check(release, (HERE / release / "postgresql.json").read_text(encoding="utf-8"), database)

@@ -28,26 +28,26 @@ def released(release: str) -> str:
 def nodes(document: Node) -> Iterator[tuple[str, Node]]:
     """Yield every operation, parameter and schema with its location. References and alternatives share a location."""
 
-    def walk(where: str, node: Node, seen: tuple[str, ...] = ()) -> Iterator[tuple[str, Node]]:
-        yield where, node
+    def walk(location: str, node: Node, seen: tuple[str, ...] = ()) -> Iterator[tuple[str, Node]]:
+        yield location, node
         if (reference := node.get("$ref")) and reference not in seen:
             *_, section, name = reference.split("/")
-            yield from walk(where, document["components"][section][name], (*seen, reference))
-        children = [(f" {one['in']} {one['name']}", one) for one in node.get("parameters", ())]
+            yield from walk(location, document["components"][section][name], (*seen, reference))
+        children = [(f" {parameter['in']} {parameter['name']}", parameter) for parameter in node.get("parameters", ())]
         children += [(f" {key}", node[key]) for key in ("requestBody", "schema", "items") if key in node]
         for key in ("responses", "content", "properties"):
             children += [(f" {name}", child) for name, child in node.get(key, {}).items()]
         children += [("", child) for key in ("anyOf", "oneOf", "allOf") for child in node.get(key, ())]
         for suffix, child in children:
-            yield from walk(where + suffix, child, seen)
+            yield from walk(location + suffix, child, seen)
 
     for path, operations in document["paths"].items():
         for method, operation in operations.items():
             yield from walk(f"{method} {path} ({operation['operationId']})", operation)
 
 
-def is_response(where: str) -> bool:
-    return re.search(r"\) \d", where) is not None
+def is_response(location: str) -> bool:
+    return re.search(r"\) \d", location) is not None
 
 
 def types(node: Node) -> list[str]:
@@ -58,15 +58,15 @@ def types(node: Node) -> list[str]:
 def guarantees(document: Node) -> set[str]:
     """Flatten an OpenAPI document to one line per fact that a client relies on, without its descriptions."""
     facts = set()
-    for where, node in nodes(document):
-        facts |= {where, *(f"{where}: {name}" for name in types(node))}
-        facts |= {f"{where} = {value}" for value in node.get("enum", ())}
-        facts |= {f"{where} has {key} {node[key]}" for key in ("default", "tags") if node.get(key) is not None}
-        if is_response(where):
-            facts |= {f"{where} always has {name}" for name in node.get("required", ())}
+    for location, node in nodes(document):
+        facts |= {location, *(f"{location}: {name}" for name in types(node))}
+        facts |= {f"{location} = {value}" for value in node.get("enum", ())}
+        facts |= {f"{location} has {key} {node[key]}" for key in ("default", "tags") if node.get(key) is not None}
+        if is_response(location):
+            facts |= {f"{location} always has {name}" for name in node.get("required", ())}
         if "operationId" in node:
             facts |= {
-                f"{where} needs the {role}" for role in re.findall(r"Requires the (\w+ role)", node["description"])
+                f"{location} needs the {role}" for role in re.findall(r"Requires the (\w+ role)", node["description"])
             }
     return facts
 
@@ -74,24 +74,24 @@ def guarantees(document: Node) -> set[str]:
 def restrictions(before: Node, now: Node) -> Iterator[str]:
     """Yield each new restriction on a released request, and each new type in a released response."""
     earlier: dict[str, list[Node]] = {}
-    for where, node in nodes(before):
-        earlier.setdefault(where, []).append(node)
-    for where, node in nodes(now):
+    for location, node in nodes(before):
+        earlier.setdefault(location, []).append(node)
+    for location, node in nodes(now):
         required = node.get("required")
-        old = earlier.get(where, [])
-        if is_response(where):
-            known = {name for each in old for name in types(each)}
-            yield from (f"{where} can be {name}" for name in types(node) if known and name not in known)
+        old = earlier.get(location, [])
+        if is_response(location):
+            old_types = {name for old_node in old for name in types(old_node)}
+            yield from (f"{location} can be {name}" for name in types(node) if old_types and name not in old_types)
         elif required is True:
-            if where.partition(")")[0] + ")" in earlier and not any(each.get("required") for each in old):
-                yield f"{where} is required"
-        elif same_type := [each for each in old if set(types(each)) & set(types(node)) - {"null"}]:
+            if location.partition(")")[0] + ")" in earlier and not any(old_node.get("required") for old_node in old):
+                yield f"{location} is required"
+        elif same_type := [old_node for old_node in old if set(types(old_node)) & set(types(node)) - {"null"}]:
             for name in required or ():
-                if not any(name in each.get("required", ()) for each in same_type):
-                    yield f"{where} {name} is required"
+                if not any(name in old_node.get("required", ()) for old_node in same_type):
+                    yield f"{location} {name} is required"
             for key in node.keys() & {*LOWER_BOUNDS, *UPPER_BOUNDS, "pattern", "enum"}:
-                if not any(key in each and _is_as_wide(key, each[key], node[key]) for each in same_type):
-                    yield f"{where} has {key} {node[key]}"
+                if not any(key in old_node and _is_as_wide(key, old_node[key], node[key]) for old_node in same_type):
+                    yield f"{location} has {key} {node[key]}"
 
 
 def _is_as_wide(key: str, before: Any, now: Any) -> bool:
@@ -102,7 +102,7 @@ def _is_as_wide(key: str, before: Any, now: Any) -> bool:
 
 @pytest.mark.promise("earlier-names")
 @pytest.mark.parametrize("release", RELEASES)
-def test_the_api_has_lost_nothing(release: str) -> None:
+def test_api_keeps_every_released_route_and_field(release: str) -> None:
     facts = guarantees(json.loads(released(release)))
     assert "post /redrives (plan_redrive) requestBody application/json schema category = dns" in facts
     assert sorted(facts - guarantees(openapi())) == []

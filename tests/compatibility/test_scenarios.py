@@ -64,5 +64,5 @@ def test_the_client_scenario_calls_every_released_method() -> None:
         return paths
 
     steps = transcript.read(record.HERE / "0.6.0.dev0+1167db8" / "client" / "session.txt")
-    called = {path for step in steps if step.is_json for path in step.answer}
-    assert methods("Client") - called == {"__init__", "__enter__", "__exit__", "close"}
+    called_methods = {path for step in steps if step.is_json for path in step.answer}
+    assert methods("Client") - called_methods == {"__init__", "__enter__", "__exit__", "close"}

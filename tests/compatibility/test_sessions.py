@@ -49,20 +49,20 @@ def check(release: str, folder: Path, ledger: str) -> None:
 @pytest.mark.promise("earlier-programs")
 @pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.full_except("0.3.0+35eea32", "0.5.0")
-def test_what_worked_on_sqlite_works_and_answers_the_same(release: str, tmp_path: Path) -> None:
+def test_released_sqlite_session_produces_the_same_output(release: str, tmp_path: Path) -> None:
     check(release, tmp_path, f"sqlite:///{tmp_path}/shop.db")
 
 
 @pytest.mark.promise("earlier-programs")
 @pytest.mark.parametrize(
-    "release", [*RELEASES[1:3], *(pytest.param(one, marks=pytest.mark.full) for one in RELEASES[3:])]
+    "release", [*RELEASES[1:3], *(pytest.param(version, marks=pytest.mark.full) for version in RELEASES[3:])]
 )
 @pytest.mark.full_except("0.3.0")
-def test_what_worked_on_postgresql_works_and_answers_the_same(release: str, tmp_path: Path, database: str) -> None:
+def test_released_postgresql_session_produces_the_same_output(release: str, tmp_path: Path, database: str) -> None:
     check(release, tmp_path, database)
 
 
-def test_every_command_is_typed_in_some_session() -> None:
+def test_every_command_is_covered_by_a_recorded_session() -> None:
     lists = "".join(path.read_text() for path in HERE.glob("*/command_line.txt"))
     commands = {line for line in lists.splitlines() if line[0] != " "}
     typed = "".join(path.read_text() for path in HERE.glob("*/session.txt"))

@@ -37,32 +37,32 @@ ON_PURPOSE: dict[str, str] = {
 """What was changed on purpose, as the failing test names it (``Redrive.enqueue key``), and why."""
 
 
-def today(library: str) -> str:
+def current_library(library: str) -> str:
     """This release's library, as far as the users of an earlier one know it."""
     tree = ast.parse(library)
     imports = [
         (node.module or "", name.name) for node in tree.body if isinstance(node, ast.ImportFrom) for name in node.names
     ]
-    called = {
+    called_names = {
         node.name.rpartition("_")[2]
         for node in tree.body
         if isinstance(node, ast.ClassDef) and any(getattr(member, "name", "") == "__init__" for member in node.body)
     }
-    return surface.library(imports, called)
+    return surface.library(imports, called_names)
 
 
 @pytest.mark.promise("earlier-names")
-def test_everything_that_could_be_imported_called_and_typed_is_still_there() -> None:
-    found: dict[str, str] = {}
+def test_released_python_and_cli_interfaces_are_unchanged() -> None:
+    changes: dict[str, str] = {}
     for path in RECORDS:
         library = path.read_text(encoding="utf-8")
         commands = path.with_name("command_line.txt").read_text(encoding="utf-8")
-        found |= dict(differences.library(library, today(library)))
-        found |= dict(differences.command_line(commands, surface.command_line(app)))
-    missed = [f"{sentence}  [{item}]" for item, sentence in found.items() if item not in ON_PURPOSE]
+        changes |= dict(differences.library(library, current_library(library)))
+        changes |= dict(differences.command_line(commands, surface.command_line(app)))
+    unexpected = [f"{sentence}  [{item}]" for item, sentence in changes.items() if item not in ON_PURPOSE]
     assert RECORDS
-    assert not missed, "users of earlier releases would miss:\n" + "\n".join(missed)
-    assert ON_PURPOSE.keys() <= found.keys(), "these are as they were: take them off the list"
+    assert not unexpected, "users of earlier releases would miss:\n" + "\n".join(unexpected)
+    assert ON_PURPOSE.keys() <= changes.keys(), "these are as they were: take them off the list"
 
 
 def test_new_recordings_leave_out_engine_and_console_internals() -> None:
@@ -84,7 +84,10 @@ def test_the_latest_release_keeps_its_interfaces_without_a_recording(tmp_path: P
     record.surface(tmp_path / "source", tmp_path, public_only=Version(latest) > record.LAST_WITH_INTERNALS)
     library = (tmp_path / "library.pyi").read_text(encoding="utf-8")
     commands = (tmp_path / "command_line.txt").read_text(encoding="utf-8")
-    assert dict(differences.library(library, today(library))).keys() <= {*_WIDER_ARGUMENTS, *_WIDER_ATTRIBUTES}
+    assert dict(differences.library(library, current_library(library))).keys() <= {
+        *_WIDER_ARGUMENTS,
+        *_WIDER_ATTRIBUTES,
+    }
     assert list(differences.command_line(commands, surface.command_line(app))) == []
 
 
@@ -127,9 +130,9 @@ def test_the_django_interface_and_every_module_path_remain() -> None:
         ("class C:\n @staticmethod\n def f(): ...", "class C:\n def f(self): ...", "C.f could be called on its class"),
     ],
 )
-def test_what_is_missed_is_named_in_a_sentence(old: str, new: str, sentence: str) -> None:
-    (_, said), *_ = differences.library(old, new)
-    assert said.startswith(sentence)
+def test_breaking_library_change_is_described(old: str, new: str, sentence: str) -> None:
+    (_, message), *_ = differences.library(old, new)
+    assert message.startswith(sentence)
     assert list(differences.library(old, old)) == []
 
 
@@ -144,7 +147,7 @@ def test_what_is_missed_is_named_in_a_sentence(old: str, new: str, sentence: str
         ("class C(A):\n a: int", "class C(A, B):\n a: int\n b: int"),
     ],
 )
-def test_additions_are_missed_by_nobody(old: str, new: str) -> None:
+def test_additions_are_not_breaking_changes(old: str, new: str) -> None:
     assert list(differences.library(old, new)) == []
 
 
@@ -162,7 +165,7 @@ def test_additions_are_missed_by_nobody(old: str, new: str) -> None:
         ("redrive a\n  --b: int = 1\n", "redrive a\n  --b: int = 2\n", "--b of redrive a was 1 by default, and is 2"),
     ],
 )
-def test_options_that_are_missed_are_named_too(old: str, new: str, sentence: str) -> None:
-    (_, said), *_ = differences.command_line(old, new)
-    assert said.startswith(sentence)
+def test_breaking_option_change_is_described(old: str, new: str, sentence: str) -> None:
+    (_, message), *_ = differences.command_line(old, new)
+    assert message.startswith(sentence)
     assert list(differences.command_line(old, old + "redrive z\n  --y: int\n")) == []

@@ -27,14 +27,14 @@ from tests.services.process import free_port
 
 ROOT: Final = Path(__file__).parents[2]
 VARIES: Final = "..."
-FOR_PEOPLE: Final = frozenset({"message", "hint", "text", "explanation", "detail", "summary", "description", "toml"})
+PROSE_FIELDS: Final = frozenset({"message", "hint", "text", "explanation", "detail", "summary", "description", "toml"})
 """Sentences may be put better; the fields beside them say the same to programs."""
 SOMETIMES_PROSE: Final = frozenset(
     {"did", "what", "whose", "why", "value", "destinations", "notes", "problem"}
     | {"title", "evidence", "change", "effect", "next_step", "over_limit"}
 )
 """These fields hold either a code, which is compared, or a phrase, which is not."""
-OF_THE_PLACE: Final = frozenset(
+HOST_DEPENDENT: Final = frozenset(
     {"host", "pid", "python", "sqlite", "sqlite_defect", "wal_defect", "redrive", "version", "schema_version", "steps"}
 )
 """What says where, and with which release, it ran."""
@@ -93,97 +93,108 @@ def play(
     """Type these commands in a folder, with the release whose source this is."""
     port = str(free_port())
     clean = {name: value for name, value in os.environ.items() if not name.startswith(("REDRIVE_", "PYTHON", "AWS_"))}
-    own = {"PORT": port, "PWD": str(folder), "REDRIVE_ALLOWED_PORTS": port, "REDRIVE_ACTOR": "ann", **environment}
+    session_env = {
+        "PORT": port,
+        "PWD": str(folder),
+        "REDRIVE_ALLOWED_PORTS": port,
+        "REDRIVE_ACTOR": "ann",
+        **environment,
+    }
     process = python.Popen(
         [interpreter, "-P", "-m", "tests.compatibility.session"],
         cwd=folder,
-        env={**clean, **own, "PYTHONPATH": f"{source}{os.pathsep}{ROOT}"},
+        env={**clean, **session_env, "PYTHONPATH": f"{source}{os.pathsep}{ROOT}"},
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
     )
     try:
-        out, err = process.communicate("\n".join(commands), timeout=300)
+        stdout, stderr = process.communicate("\n".join(commands), timeout=300)
     finally:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)  # what it started and did not end
-    assert process.returncode == 0, err
-    return [_step(one) for one in json.loads(out)]
+    assert process.returncode == 0, stderr
+    return [_step(result) for result in json.loads(stdout)]
 
 
-def _step(done: Mapping[str, Any]) -> Step:
-    step = Step(done["command"], done["status"], sorted(done["out"].splitlines()), done["err"])
+def _step(result: Mapping[str, Any]) -> Step:
+    step = Step(result["command"], result["status"], sorted(result["out"].splitlines()), result["err"])
     if step.is_json:
-        document = done["out"] or (done["err"] if step.status else "")
+        document = result["out"] or (result["err"] if step.status else "")
         with contextlib.suppress(json.JSONDecodeError):  # a traceback is reported through the exit status
             return replace(step, answer=json.loads(document) if document else VARIES)
     if step.command.startswith("redrive audit export --csv"):
-        return replace(step, answer=done["out"].splitlines()[:1])
+        return replace(step, answer=result["out"].splitlines()[:1])
     command = step.command.removeprefix(RELEASED).removeprefix("python manage.py ")
     if command.startswith(("redrive worker", "redrive metrics", "redrive backup", "redrive migrate")):
         return replace(step, answer=[])  # Prose and measurements: only the exit status is compared.
-    return step if step.command.endswith("&") else replace(step, answer=done["out"].splitlines())
+    return step if step.command.endswith("&") else replace(step, answer=result["out"].splitlines())
 
 
-def merged(*played: Sequence[Step]) -> list[Step]:
+def merged(*runs: Sequence[Step]) -> list[Step]:
     """One transcript of several that were played alike, with :data:`VARIES` for what they do not agree on."""
-    found = []
-    for steps in zip(*played, strict=True):
-        status = reduce(_agreed, (step.status for step in steps))
-        answer = _settled(reduce(_agreed, (step.answer for step in steps)))
+    merged_steps = []
+    for steps in zip(*runs, strict=True):
+        status = reduce(_mask_differences, (step.status for step in steps))
+        answer = _mask_volatile(reduce(_mask_differences, (step.answer for step in steps)))
         if steps[0].command.startswith(("redrive figures", "redrive retention check")):
             answer = dict.fromkeys(answer, VARIES)
-        found.append(Step(steps[0].command, status, answer))
-    return found
+        merged_steps.append(Step(steps[0].command, status, answer))
+    return merged_steps
 
 
-def _agreed(one: Any, other: Any) -> Any:
-    if isinstance(one, dict) and isinstance(other, dict):
-        return {name: _agreed(one[name], other[name]) for name in one if name in other}
-    if isinstance(one, list) and isinstance(other, list) and len(one) == len(other):
-        return [_agreed(*pair) for pair in zip(one, other, strict=True)]
-    return one if one == other else VARIES
+def _mask_differences(first: Any, second: Any) -> Any:
+    if isinstance(first, dict) and isinstance(second, dict):
+        return {name: _mask_differences(first[name], second[name]) for name in first if name in second}
+    if isinstance(first, list) and isinstance(second, list) and len(first) == len(second):
+        return [_mask_differences(*pair) for pair in zip(first, second, strict=True)]
+    return first if first == second else VARIES
 
 
-def _settled(answer: Any) -> Any:
+def _mask_volatile(answer: Any) -> Any:
     """Without what is for people, of the place, or measured: that may have been alike by chance."""
     if isinstance(answer, dict):
-        gone = FOR_PEOPLE | OF_THE_PLACE | TIME_DEPENDENT
+        volatile_fields = PROSE_FIELDS | HOST_DEPENDENT | TIME_DEPENDENT
         measured = {name for name, value in answer.items() if name.endswith(("_us", "_s")) and value is not None}
-        return {name: VARIES if name in gone | measured else _settled(value) for name, value in answer.items()}
+        return {
+            name: VARIES if name in volatile_fields | measured else _mask_volatile(value)
+            for name, value in answer.items()
+        }
     if isinstance(answer, str) and re.search(r"\d{4}-\d\d-\d\d", answer):
         return VARIES
     if isinstance(answer, float) and not answer.is_integer():
         return VARIES
-    return [_settled(one) for one in answer] if isinstance(answer, list) else answer
+    return [_mask_volatile(element) for element in answer] if isinstance(answer, list) else answer
 
 
 def differences(before: Sequence[Step], now: Sequence[Step]) -> Iterator[str]:
     """A sentence for each answer that is not what it was. More fields are no difference."""
-    for then, today in zip(before, now, strict=True):
-        if then.status not in (VARIES, today.status):
-            output = today.stderr or today.answer
-            yield f"`{then.command}` ended with {then.status}, and now with {today.status}: {output}"
+    for old_step, new_step in zip(before, now, strict=True):
+        if old_step.status not in (VARIES, new_step.status):
+            output = new_step.stderr or new_step.answer
+            yield f"`{old_step.command}` ended with {old_step.status}, and now with {new_step.status}: {output}"
         else:
-            yield from (f"`{then.command}`: {text}" for text in missed("its answer", then.answer, today.answer))
+            yield from (
+                f"`{old_step.command}`: {text}" for text in missed("its answer", old_step.answer, new_step.answer)
+            )
 
 
-def missed(place: str, before: Any, now: Any) -> Iterator[str]:
+def missed(path: str, before: Any, now: Any) -> Iterator[str]:
     """A sentence for each value of a document that is not what it was."""
     if before == VARIES:
         return
     if isinstance(before, dict) and isinstance(now, dict):
         for name, value in before.items():
             if name not in now:
-                yield f"{place} has no {name} any more"
-            elif name not in FOR_PEOPLE and not (name in SOMETIMES_PROSE and _is_phrase(value)):
-                yield from missed(f"{place}.{name}".removeprefix("its answer."), value, now[name])
+                yield f"{path} has no {name} any more"
+            elif name not in PROSE_FIELDS and not (name in SOMETIMES_PROSE and _is_phrase(value)):
+                yield from missed(f"{path}.{name}".removeprefix("its answer."), value, now[name])
     elif isinstance(before, list) and isinstance(now, list) and len(before) == len(now):
-        for number, (one, other) in enumerate(zip(before, now, strict=True)):
-            yield from missed(f"{place}[{number}]", one, other)
+        for number, (old_item, new_item) in enumerate(zip(before, now, strict=True)):
+            yield from missed(f"{path}[{number}]", old_item, new_item)
     elif (before != now or type(before) is not type(now)) and not _is_renamed_class(before, now):
-        yield f"{place} was {before!r}, and is {now!r}"
+        yield f"{path} was {before!r}, and is {now!r}"
 
 
 def _is_renamed_class(before: Any, now: Any) -> bool:

@@ -46,18 +46,18 @@ class Bench:
     def __init__(
         self,
         factory: Factory,
-        place: Path,
+        directory: Path,
         *,
         time: ManualTime | None = None,
         skew: int = 0,
         first: Bench | None = None,
     ) -> None:
         self._factory = factory
-        self._place = place
+        self._place = directory
         self._first = first or self
         self.time = time or ManualTime()
         self.clock = HostClock(self.time, skew)
-        self.ledger = factory(place, self.clock, fresh=first is None)
+        self.ledger = factory(directory, self.clock, fresh=first is None)
         if first is None:
             self._runner = asyncio.Runner()
             self._others: list[Bench] = []
@@ -67,9 +67,9 @@ class Bench:
 
     def host(self, skew: int = 0) -> Bench:
         """Another process at the same ledger, on a host whose clock is off by ``skew``."""
-        other = Bench(self._factory, self._place, time=self.time, skew=skew, first=self._first)
-        self._first._others.append(other)
-        return other
+        peer = Bench(self._factory, self._place, time=self.time, skew=skew, first=self._first)
+        self._first._others.append(peer)
+        return peer
 
     def shut(self) -> None:
         """Close every process's ledger."""
@@ -77,14 +77,14 @@ class Bench:
             bench.ledger.close()
         self._runner.close()
 
-    def run(self, doing: Coroutine[Any, Any, T]) -> T:
-        return self._first._runner.run(doing)
+    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        return self._first._runner.run(coroutine)
 
-    def together(self, *doing: Awaitable[T]) -> list[T]:
+    def together(self, *awaitables: Awaitable[T]) -> list[T]:
         """All of these at the same time; their results in order."""
 
         async def gather() -> list[T]:
-            return await asyncio.gather(*doing)
+            return await asyncio.gather(*awaitables)
 
         return self.run(gather())
 
@@ -115,7 +115,9 @@ class Bench:
         name = name or f"worker-{next(self._first._names)}"
         return self.run(self.ledger.register_worker(name, routes))
 
-    async def reserving(self, limit: int, routes: Sequence[tuple[str, int]], lease_us: int, worker: int) -> list[Lease]:
+    async def reserve_async(
+        self, limit: int, routes: Sequence[tuple[str, int]], lease_us: int, worker: int
+    ) -> list[Lease]:
         leases = (await self.ledger.claim(worker, routes, LaneDemand(limit), lease_us)).leases
         if not leases:  # what its worker was lost with is claimed alone
             leases = (await self.ledger.claim(worker, routes, LaneDemand(limit), lease_us, solo=True)).leases
@@ -131,7 +133,7 @@ class Bench:
         lease_us: int = LEASE,
         worker: int | None = None,
     ) -> list[Lease]:
-        return self.run(self.reserving(limit, routes, lease_us, worker or self.worker))
+        return self.run(self.reserve_async(limit, routes, lease_us, worker or self.worker))
 
     def lease(self, lease_us: int = LEASE) -> Lease:
         """The one delivery that is due, leased."""
@@ -165,9 +167,9 @@ class Bench:
         closing = self.closing(lease, outcome, u, min_delay_us)
         return self.run(self.ledger.close_attempts(worker, [closing]))[0]
 
-    def close_all(self, ends: Sequence[tuple[Lease, Outcome]], worker: int | None = None) -> list[CompletionStatus]:
+    def close_all(self, results: Sequence[tuple[Lease, Outcome]], worker: int | None = None) -> list[CompletionStatus]:
         """One batch of closings; one result each."""
-        closings = [self.closing(lease, outcome) for lease, outcome in ends]
+        closings = [self.closing(lease, outcome) for lease, outcome in results]
         return self.run(self.ledger.close_attempts(worker or self.worker, closings))
 
     def extend(self, *leases: Lease, lease_us: int = LEASE, worker: int | None = None) -> set[int]:
@@ -186,7 +188,7 @@ class Bench:
         self.advance_to(max(until, self.time.now))
         self.reap()
 
-    def until_due(self, seq: int) -> None:
+    def advance_until_due(self, seq: int) -> None:
         self.advance_to(max(self.time.now, self.state(seq).available_at))
 
     def overdue(self) -> bool:
@@ -224,8 +226,8 @@ class Bench:
     def dead_letter(self, seq: int) -> DeadLetter:
         """The one dead letter of a delivery that is dead."""
         assert self.standing(seq) is Disposition.DEAD
-        (letter,) = self.dead_letters(seq)
-        return letter
+        (dead_letter,) = self.dead_letters(seq)
+        return dead_letter
 
     def transitions(self, seq: int) -> list[Transition]:
         return self.run(self.ledger.transitions(seq))

@@ -29,12 +29,12 @@ LEDGERS: dict[str, Callable[[pytest.FixtureRequest], Factory]] = {
 def schemas(postgres: PostgresServer) -> Iterator[Schemas]:
     """Schemas of one database of PostgreSQL, each with a new ledger: the quick way to one."""
     from tests.contract.postgres_schemas import Schemas
-    from tests.contract.postgres_sessions import kept
+    from tests.contract.postgres_sessions import reused_sessions
 
     name = postgres.create_database()
     url = postgres.url(name)
-    with kept(url), closing(Schemas(postgres.url(name, notify="off"), "test", url)) as made:
-        yield made
+    with reused_sessions(url), closing(Schemas(postgres.url(name, notify="off"), "test", url)) as schema_pool:
+        yield schema_pool
     postgres.drop_database(name)
 
 
@@ -56,8 +56,8 @@ def pooled_ledger(postgres: PostgresServer) -> Iterator[Factory]:
     name = postgres.create_database()
     with PgBouncer.start(postgres) as pooler:
         url = pooler.url(name, pooled="on", notify="off")
-        with closing(Schemas(url, "test", postgres.url(name))) as made:
-            yield factory(made)
+        with closing(Schemas(url, "test", postgres.url(name))) as schema_pool:
+            yield factory(schema_pool)
     postgres.drop_database(name)
 
 
@@ -76,9 +76,9 @@ def shared_ledger(request: pytest.FixtureRequest) -> Factory:
 @pytest.fixture
 def bench(ledger: Factory, tmp_path: Path) -> Iterator[Bench]:
     """A process at a new, empty ledger whose time only the test moves."""
-    made = Bench(ledger, tmp_path)
-    yield made
-    made.shut()
+    instance = Bench(ledger, tmp_path)
+    yield instance
+    instance.shut()
 
 
 @pytest.fixture
@@ -86,9 +86,9 @@ def swept_postgres(database: str, tmp_path: Path) -> Iterator[Swept]:
     """A database on PostgreSQL that has nothing yet, to be swept."""
     from tests.contract.swept_support import Swept
 
-    made = Swept.at(database, tmp_path)
-    yield made
-    made.engine.dispose()
+    instance = Swept.at(database, tmp_path)
+    yield instance
+    instance.engine.dispose()
 
 
 @pytest.fixture(params=["sqlite", "postgres"])
@@ -99,6 +99,6 @@ def swept(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Swept]:
     if request.param == "postgres":
         yield request.getfixturevalue("swept_postgres")
         return
-    made = Swept.at(f"sqlite:///{tmp_path}/shop.db", tmp_path)
-    yield made
-    made.engine.dispose()
+    instance = Swept.at(f"sqlite:///{tmp_path}/shop.db", tmp_path)
+    yield instance
+    instance.engine.dispose()

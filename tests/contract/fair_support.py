@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
-from tests.contract.reads_support import OK, SECOND, Desk
+from tests.contract.reads_support import OK, SECOND, LedgerHarness
 
 from redrive.domain.delivery import Lease
 from redrive.domain.gates import FOREVER, GateKind, Limit, Rate
@@ -18,34 +18,34 @@ from redrive.ledger.base import EnqueueRequest
 
 JOB = ("job", 1)
 LEASE = 30 * SECOND
-LASTING = Policy(max_attempts=5, max_age=24 * HOUR)
+LONG_LIVED_POLICY = Policy(max_attempts=5, max_age=24 * HOUR)
 
 
-class Line:
+class QueueHarness:
     """Work and claims at a desk."""
 
-    def __init__(self, desk: Desk) -> None:
-        self.desk = desk
-        self._made = 0
+    def __init__(self, harness: LedgerHarness) -> None:
+        self.desk = harness
+        self._key_count = 0
 
     def add(self, count: int = 1, **fields: Any) -> list[int]:
         """``count`` deliveries alike; their seqs. A tenant's name is its destination's too, unless one is given."""
         return self.add_each([fields] * count)
 
-    def add_each(self, each: Iterable[dict[str, Any]]) -> list[int]:
+    def add_each(self, field_sets: Iterable[dict[str, Any]]) -> list[int]:
         """As :meth:`add`, each by its own fields, accepted at once."""
         items = []
-        for fields in each:
-            self._made += 1
-            named = {"tenant": "acme", "policy": LASTING, **fields}
-            named.setdefault("destination", named["tenant"])
-            items.append(self.desk.item(f"k{self._made}", **named))
-        made = self.desk.ledger.take(EnqueueRequest("library", "tests", items), {})
-        return [one.seq for one in made]
+        for fields in field_sets:
+            self._key_count += 1
+            all_fields = {"tenant": "acme", "policy": LONG_LIVED_POLICY, **fields}
+            all_fields.setdefault("destination", all_fields["tenant"])
+            items.append(self.desk.item(f"k{self._key_count}", **all_fields))
+        enqueued = self.desk.ledger.take(EnqueueRequest("library", "tests", items), {})
+        return [result.seq for result in enqueued]
 
     def claim(
         self,
-        want: int | LaneDemand = 10,
+        capacity: int | LaneDemand = 10,
         *,
         worker: int | None = None,
         routes: Sequence[tuple[str, int]] = (JOB,),
@@ -54,16 +54,16 @@ class Line:
         without: Sequence[tuple[str, str]] = (),
         ledger: Any = None,
     ) -> ClaimResult:
-        wants = want if isinstance(want, LaneDemand) else LaneDemand(want)
-        by = ledger or self.desk.ledger
+        wants = capacity if isinstance(capacity, LaneDemand) else LaneDemand(capacity)
+        target_ledger = ledger or self.desk.ledger
         claimed: ClaimResult = asyncio.run(
-            by.claim(worker or self.desk.worker, routes, wants, lease_us, solo=solo, without=without)
+            target_ledger.claim(worker or self.desk.worker, routes, wants, lease_us, solo=solo, without=without)
         )
         return claimed
 
-    def take(self, want: int | LaneDemand = 10, **how: Any) -> list[Lease]:
+    def take(self, capacity: int | LaneDemand = 10, **options: Any) -> list[Lease]:
         """What a claim brings, ended as delivered at once."""
-        leases = self.claim(want, **how).leases
+        leases = self.claim(capacity, **options).leases
         self.end(leases)
         return leases
 
@@ -93,12 +93,12 @@ class Line:
 
     def limit(self, kind: GateKind, name: str = "", **limit: Any) -> None:
         """A limit, as the fields of :class:`Limit`; the rate as text."""
-        said = Limit(**{**limit, "rate": Rate.parse(limit["rate"]) if "rate" in limit else None})
-        columns: dict[str, Any] = {"concurrency": said.concurrency, "weight": said.weight}
-        if said.rate is not None:
-            burst = said.burst or said.rate.default_burst
-            columns |= {"tokens": said.rate.tokens, "per_us": said.rate.per_us}
-            columns |= {"interval_ns": said.rate.interval_ns, "burst": burst}
+        parsed = Limit(**{**limit, "rate": Rate.parse(limit["rate"]) if "rate" in limit else None})
+        columns: dict[str, Any] = {"concurrency": parsed.concurrency, "weight": parsed.weight}
+        if parsed.rate is not None:
+            burst = parsed.burst or parsed.rate.default_burst
+            columns |= {"tokens": parsed.rate.tokens, "per_us": parsed.rate.per_us}
+            columns |= {"interval_ns": parsed.rate.interval_ns, "burst": burst}
         self.gate(kind, name, **columns)
 
     def pause(self, kind: GateKind, name: str = "", until: int = FOREVER) -> None:
@@ -118,9 +118,9 @@ class Line:
 
     def column(self, name: str, seqs: Sequence[int]) -> list[Any]:
         """A column of these deliveries' state."""
-        these = ", ".join(map(str, seqs)) or "NULL"
-        found = dict(self.desk.ask(f"SELECT seq, {name} FROM @delivery_state WHERE seq IN ({these})"))
-        return [found[seq] for seq in seqs]
+        seq_list = ", ".join(map(str, seqs)) or "NULL"
+        value_by_seq = dict(self.desk.ask(f"SELECT seq, {name} FROM @delivery_state WHERE seq IN ({seq_list})"))
+        return [value_by_seq[seq] for seq in seqs]
 
     def change_state(self, seqs: Sequence[int], **columns: int) -> None:
         """Change deliveries' state rows behind the code's back, past the schema's own guard."""
@@ -141,9 +141,9 @@ class Line:
 
         self.desk.ledger.transact_sync(operation)
 
-    def drain(self, want: int = 10, **how: Any) -> Iterator[Lease]:
+    def drain(self, capacity: int = 10, **options: Any) -> Iterator[Lease]:
         """Claim and end until nothing is left."""
-        while leases := self.take(want, **how):
+        while leases := self.take(capacity, **options):
             yield from leases
 
 
@@ -155,12 +155,12 @@ def destinations(leases: Iterable[Lease]) -> Counter[str]:
     return Counter(lease.destination for lease in leases)
 
 
-def patiently(claim: Callable[[], ClaimResult], most: int) -> tuple[list[Lease], int]:
+def claim_until_complete(claim: Callable[[], ClaimResult], max_claims: int) -> tuple[list[Lease], int]:
     """As a worker asks: again at once while the look was cut short. What came, and how many claims it took."""
     leases: list[Lease] = []
-    for asked in range(1, most + 1):
+    for claim_count in range(1, max_claims + 1):
         claimed = claim()
         leases += claimed.leases
         if not claimed.more:
-            return leases, asked
-    raise AssertionError(f"after {most} claims it still says to ask again at once")
+            return leases, claim_count
+    raise AssertionError(f"after {max_claims} claims it still says to ask again at once")

@@ -220,9 +220,9 @@ class Factory(Protocol):
     def __call__(self, place: Path, clock: HostClock, *, fresh: bool) -> Subject: ...
 
 
-def work(key: str = "k", **other: Any) -> NewDelivery:
+def work(key: str = "k", **overrides: Any) -> NewDelivery:
     """A delivery of handler ``job``, by its key. Fields of :class:`NewDelivery` can be given by name."""
-    payload = other.pop("payload", b'{"n":1}')
+    payload = overrides.pop("payload", b'{"n":1}')
     fields: dict[str, Any] = {
         "handler": "job",
         "tenant": "acme",
@@ -231,10 +231,10 @@ def work(key: str = "k", **other: Any) -> NewDelivery:
         "payload": payload,
         "payload_hash": identity.derive("test-payload", payload),
         "key_text": key,
-        **other,
+        **overrides,
     }
-    made = identity.delivery_id(fields["handler"], fields["tenant"], key)
-    return NewDelivery(delivery_id=made, **fields)
+    delivery_id = identity.delivery_id(fields["handler"], fields["tenant"], key)
+    return NewDelivery(delivery_id=delivery_id, **fields)
 
 
 def event(key: str = "evt", payload: bytes = b'{"order": 7}', event_type: str = "order.paid") -> EventToInsert:

@@ -95,7 +95,7 @@ class Schemas:
 
     def _new(self, clock: Callable[[str], Callable[[], int]]) -> _Schema:
         test = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" ")[0]
-        for schema in [each for each in self._all if each.free_for(test)]:
+        for schema in [candidate for candidate in self._all if candidate.free_for(test)]:
             if self._shape(schema.name) == schema.shape:
                 self._run(schema.emptying)
                 schema.test = test
@@ -104,9 +104,9 @@ class Schemas:
             self._all.remove(schema)  # a test has changed more than rows
         name = f"t{next(self._names)}"
         create(self.url(name), self._environment, clock(name))
-        made = _Schema(name, self._shape(name), self.rows_of(name), test)
-        self._all.append(made)
-        return made
+        new_schema = _Schema(name, self._shape(name), self.rows_of(name), test)
+        self._all.append(new_schema)
+        return new_schema
 
     def _run(self, text: str) -> list[Any]:
         if self._session is None:

@@ -16,14 +16,14 @@ from unittest import mock
 import psycopg
 from psycopg import pq
 
-KEPT = 12
+MAX_IDLE_SESSIONS = 12
 """Sessions that may wait for their next use, of each kind."""
 
 
 @contextmanager
-def kept(url: str) -> Iterator[None]:
+def reused_sessions(url: str) -> Iterator[None]:
     """Meanwhile ledgers at the database of this URL get sessions that earlier ones have closed."""
-    place, owner = url.partition("?")[0], os.getpid()
+    database_url, owner = url.partition("?")[0], os.getpid()
     connect = psycopg.connect
     with connect(url) as first:
         pass
@@ -34,7 +34,7 @@ def kept(url: str) -> Iterator[None]:
         kind: tuple[str, str]
 
         def close(self) -> None:
-            if self.closed or os.getpid() != owner or len(idle[self.kind]) >= KEPT or not self._reset():
+            if self.closed or os.getpid() != owner or len(idle[self.kind]) >= MAX_IDLE_SESSIONS or not self._reset():
                 super().close()
                 return
             idle[self.kind].append(self.pgconn)
@@ -44,22 +44,22 @@ def kept(url: str) -> Iterator[None]:
             """As it began. Refused within a transaction, and by a server that has ended the session."""
             return self.pgconn.exec_(b"DISCARD ALL").status == pq.ExecStatus.COMMAND_OK
 
-    def session(conninfo: str = "", **how: Any) -> psycopg.Connection[Any]:
-        if conninfo.partition("?")[0] != place or os.getpid() != owner or "options" not in how:
-            return connect(conninfo, **how)
-        kind = conninfo, how["options"]
+    def session(conninfo: str = "", **options: Any) -> psycopg.Connection[Any]:
+        if conninfo.partition("?")[0] != database_url or os.getpid() != owner or "options" not in options:
+            return connect(conninfo, **options)
+        kind = conninfo, options["options"]
         if idle[kind]:
-            made = Session(idle[kind].pop())
-            made.autocommit = how["autocommit"]
-            made.prepare_threshold = how["prepare_threshold"]
-            made.cursor_factory = how["cursor_factory"]
+            connection = Session(idle[kind].pop())
+            connection.autocommit = options["autocommit"]
+            connection.prepare_threshold = options["prepare_threshold"]
+            connection.cursor_factory = options["cursor_factory"]
         else:
-            made = Session.connect(conninfo, **how)
-        made.kind = kind
-        return made
+            connection = Session.connect(conninfo, **options)
+        connection.kind = kind
+        return connection
 
     with mock.patch.object(psycopg, "connect", session):
         yield
     for waiting in idle.values():
-        for each in waiting:
-            each.finish()
+        for pgconn in waiting:
+            pgconn.finish()

@@ -26,7 +26,7 @@ from redrive.ledger.postgres import accept
 from redrive.ledger.postgres.ledger import PostgresLedger
 from redrive.ledger.sqlite.clock import LedgerClock
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
 ENVIRONMENT = "test"
@@ -62,10 +62,10 @@ class PostgresSubject(PostgresLedger):
 
     async def accept(self, items: Sequence[NewDelivery], path: str, producer: str, fail: bool) -> list[EnqueueResult]:
         def operation(tx: Tx, now: int) -> list[EnqueueResult]:
-            made = accept.accept_each(tx, self.environment, items, path, producer)
+            enqueued = accept.accept_each(tx, self.environment, items, path, producer)
             if fail:
                 raise Fault
-            return made
+            return enqueued
 
         return await self.transact(operation, "enqueue")
 
@@ -73,12 +73,12 @@ class PostgresSubject(PostgresLedger):
         def operation(tx: Tx, now: int) -> PublishResult:
             if fan_out:
                 _subscribe(tx, now, event, fan_out)
-            (made,) = accept.take_in(
+            (published,) = accept.take_in(
                 tx, self.environment, PublishRequest("library", "tests", [event], lambda tx, events: [])
             )
             if fail:
                 raise Fault
-            return made
+            return published
 
         return await self.transact(operation, "enqueue")
 
@@ -88,7 +88,9 @@ class PostgresSubject(PostgresLedger):
 
     async def hold(self, destination: str, on: bool) -> None:
         await self.transact(
-            lambda tx, now: registry.hold_waiting(tx, now, destination, 0, 1000, hold=on, actor="tests", reason="tests")
+            lambda tx, now: destinations.hold_waiting(
+                tx, now, destination, 0, 1000, hold=on, actor="tests", reason="tests"
+            )
         )
 
     async def cancel(self, seq: int) -> None:
@@ -129,7 +131,7 @@ class PostgresSubject(PostgresLedger):
     async def force(self, seq: int, **columns: int | None) -> None:
         changes = ", ".join(f"{name} = ${n}" for n, name in enumerate(columns, 2))
         text = f"UPDATE {{schema}}.delivery_state SET {changes} WHERE seq = $1"
-        await self._abuse(lambda tx: tx.run(text, (seq, *columns.values())))
+        await self._attempt_illegal_write(lambda tx: tx.run(text, (seq, *columns.values())))
 
     async def tamper(self, seq: int, **columns: int | None) -> None:
         changes = ", ".join(f"{name} = ${n}" for n, name in enumerate(columns, 2))
@@ -147,13 +149,13 @@ class PostgresSubject(PostgresLedger):
             "SELECT data_type FROM information_schema.columns "
             f"WHERE table_schema = '{self.url.schema}' AND table_name = '{table}' AND column_name = '{column}'"
         )
-        other = {"text": f"{column} || 'x'", "bytea": f"{column} || '\\x00'"}.get(kinds[0][0], f"{column} + 1")
-        await self._abuse(lambda tx: tx.run(f"UPDATE {{schema}}.{table} SET {column} = {other}"))
+        new_value = {"text": f"{column} || 'x'", "bytea": f"{column} || '\\x00'"}.get(kinds[0][0], f"{column} + 1")
+        await self._attempt_illegal_write(lambda tx: tx.run(f"UPDATE {{schema}}.{table} SET {column} = {new_value}"))
 
     async def erase(self, table: str) -> None:
-        await self._abuse(lambda tx: tx.run(f"DELETE FROM {{schema}}.{table}"))
+        await self._attempt_illegal_write(lambda tx: tx.run(f"DELETE FROM {{schema}}.{table}"))
 
-    async def _abuse(self, act: Callable[[Tx], int]) -> None:
+    async def _attempt_illegal_write(self, act: Callable[[Tx], int]) -> None:
         def operation(tx: Tx, now: int) -> None:
             assert act(tx), "there was nothing to abuse"
 
@@ -179,7 +181,7 @@ def _subscribe(tx: Tx, now: int, event: EventToInsert, fan_out: Sequence[NewDeli
     for item in fan_out:
         policy = item.policy
         tx.run(sql("policy_insert"), (policy.version, policy.spec()))
-        row = registry.DestinationRow(
+        row = destinations.DestinationRow(
             item.destination,
             event.tenant,
             item.destination,
@@ -201,12 +203,12 @@ def factory(schemas: Schemas) -> Factory:
     """Opens ledgers in schemas of one database, a schema for each place of a test."""
 
     def open_postgres(place: Path, clock: HostClock, *, fresh: bool) -> PostgresSubject:
-        def begun(schema: str) -> ServerClock:
+        def reset_clock(schema: str) -> ServerClock:
             ServerClock.known.pop(schemas.url(schema), None)
             return ServerClock(schemas.url(schema), clock)
 
-        schema = schemas.fresh(place, begun) if fresh else schemas.known(place)
-        server = begun(schema) if fresh else ServerClock(schemas.url(schema), clock)
+        schema = schemas.fresh(place, reset_clock) if fresh else schemas.known(place)
+        server = reset_clock(schema) if fresh else ServerClock(schemas.url(schema), clock)
         subject = PostgresSubject(schemas.url(schema), ENVIRONMENT, server.used)
         schemas.opened(place, subject)
         return subject

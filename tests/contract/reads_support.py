@@ -34,7 +34,7 @@ from redrive.ledger.opening import create, open_ledger
 from redrive.ledger.sqlite import reserve
 from redrive.ledger.sqlite.fair import SqliteRotation
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations as destination_table
 from redrive.ledger.tables.history import DeliveryStateRecord
 from redrive.ledger.tx import Tx
 
@@ -52,15 +52,15 @@ JSON = "application/json"
 ROUTES = (("job", 1), ("webhook", 1))
 
 
-class Desk:
+class LedgerHarness:
     """One process at a ledger. Times are microseconds; ``now`` is both the host's clock and the ledger's."""
 
-    def __init__(self, where: Path | str) -> None:
-        self.path = where if isinstance(where, Path) else Path()
+    def __init__(self, location: Path | str) -> None:
+        self.path = location if isinstance(location, Path) else Path()
         self.now = START
-        self.url = f"sqlite:///{where}" if isinstance(where, Path) else where
-        if isinstance(where, Path):
-            new_ledger(where, "test", self.now)
+        self.url = f"sqlite:///{location}" if isinstance(location, Path) else location
+        if isinstance(location, Path):
+            new_ledger(location, "test", self.now)
         else:
             create(self.url, "test", self.clock)
         self.ledger: Any = open_ledger(self.url, "test", self.clock)
@@ -109,34 +109,36 @@ class Desk:
             number: int = tx.rows(sql("worker_insert"), row)[0][0]
             return number
 
-        made: int = self.ledger.transact_sync(operation)
-        return made
+        worker: int = self.ledger.transact_sync(operation)
+        return worker
 
     # -- callers
 
-    def item(self, key: str, body: bytes = b"{}", **more: Any) -> NewDelivery:
-        handler, tenant = more.pop("handler", "job"), more.pop("tenant", "acme")
+    def item(self, key: str, body: bytes = b"{}", **fields: Any) -> NewDelivery:
+        handler, tenant = fields.pop("handler", "job"), fields.pop("tenant", "acme")
         return NewDelivery(
             delivery_id=identity.delivery_id(handler, tenant, key),
             handler=handler,
             tenant=tenant,
-            destination=more.pop("destination", "job"),
-            policy=more.pop("policy", POLICY),
+            destination=fields.pop("destination", "job"),
+            policy=fields.pop("policy", POLICY),
             payload_hash=payload_hash(JSON, body),
             payload=body,
             key_text=key,
-            **more,
+            **fields,
         )
 
-    def enqueue(self, key: str, body: bytes = b"{}", **more: Any) -> EnqueueResult:
-        made: list[EnqueueResult] = self.ledger.take(
-            EnqueueRequest("library", "tests", [self.item(key, body, **more)]), {}
+    def enqueue(self, key: str, body: bytes = b"{}", **fields: Any) -> EnqueueResult:
+        enqueued: list[EnqueueResult] = self.ledger.take(
+            EnqueueRequest("library", "tests", [self.item(key, body, **fields)]), {}
         )
-        return made[0]
+        return enqueued[0]
 
-    def publish(self, key: str, destinations: Sequence[str], event_type: str = "order.paid", **more: Any) -> list[int]:
-        tenant, body = more.pop("tenant", "acme"), more.pop("body", b'{"n":1}')
-        policy, scope = more.get("policy", POLICY), more.get("scope")
+    def publish(
+        self, key: str, destinations: Sequence[str], event_type: str = "order.paid", **fields: Any
+    ) -> list[int]:
+        tenant, body = fields.pop("tenant", "acme"), fields.pop("body", b'{"n":1}')
+        policy, scope = fields.get("policy", POLICY), fields.get("scope")
         digest, event = payload_hash(JSON, body), identity.event_id(tenant, key)
         fan_out = [
             NewDelivery(
@@ -155,8 +157,8 @@ class Desk:
         if self.dialect == "postgresql":
             self._subscribe(tenant, destinations, event_type, policy, scope)
         new = EventToInsert(event, key, event_type, tenant, body, digest, JSON)
-        made = self.ledger.take(PublishRequest("library", "tests", [new], lambda tx, events: [fan_out]), {})[0]
-        return [delivery.seq for delivery in made.deliveries]
+        published = self.ledger.take(PublishRequest("library", "tests", [new], lambda tx, events: [fan_out]), {})[0]
+        return [delivery.seq for delivery in published.deliveries]
 
     def _subscribe(self, tenant: str, names: Sequence[str], event_type: str, policy: Policy, scope: str | None) -> None:
         """For a ledger that fans out by itself: exactly these destinations are there."""
@@ -166,7 +168,7 @@ class Desk:
             tx.run(self.text("DELETE FROM @destination"))
             for name in names:
                 row = (name, tenant, name, scope, "https://example.com/", 1, "{}", None, None, now, now)
-                assert registry.insert(tx, registry.DestinationRow(*row), [event_type], policy)
+                assert destination_table.insert(tx, destination_table.DestinationRow(*row), [event_type], policy)
 
         self.ledger.transact_sync(operation)
 
@@ -218,7 +220,7 @@ class Desk:
 
         With ``seq`` that delivery, which has to be the first of its handler; else whatever is due first.
         """
-        found = [
+        candidates = [
             row
             for row in self.ask(
                 "SELECT s.available_at, d.handler, s.seq FROM @delivery_state s JOIN @delivery d ON d.seq = s.seq"
@@ -226,9 +228,9 @@ class Desk:
             )
             if seq in (None, row[2])
         ]
-        self.now = max(self.now, found[0][0])
+        self.now = max(self.now, candidates[0][0])
         self.change("UPDATE @gate SET blocked_until = 0")  # what an answer asked of everybody is another test's subject
-        routes = ROUTES if seq is None else [(found[0][1], 1)]
+        routes = ROUTES if seq is None else [(candidates[0][1], 1)]
         (lease,) = self.reserve(routes=routes) or self.reserve(routes=routes, solo=True)
         assert seq in (None, lease.seq)
         self.pass_time(10_000)
@@ -246,9 +248,9 @@ class Desk:
 
     def cancel(self, seq: int) -> None:
         def operation(tx: Tx, now: int) -> None:
-            done = tx.run(sql("cancel_waiting"), (seq,))
-            kind = "cancelled" if done else "cancel_requested"
-            if done or tx.run(sql("cancel_request"), (seq,)):
+            cancelled = tx.run(sql("cancel_waiting"), (seq,))
+            kind = "cancelled" if cancelled else "cancel_requested"
+            if cancelled or tx.run(sql("cancel_request"), (seq,)):
                 _, generation, fence = tx.rows(sql("standing"), (seq,))[0]
                 row = (seq, now, kind, generation, fence, None, "ada", "not needed")
                 tx.run(sql("transition_insert"), row)
@@ -257,7 +259,7 @@ class Desk:
 
     def hold(self, destination: str, hold: bool) -> int:
         changed: int = self.ledger.transact_sync(
-            lambda tx, now: registry.hold_waiting(
+            lambda tx, now: destination_table.hold_waiting(
                 tx, now, destination, 0, 1000, hold=hold, actor="ada", reason="maintenance"
             )
         )[0]
@@ -306,8 +308,8 @@ class Churn:
 
     OUTCOMES = (OK, OK, SEEN, BUSY, SEEN_BUSY, UNSURE, REFUSED, OWN_FAULT, SHUTDOWN)
 
-    def __init__(self, desk: Desk, seed: int) -> None:
-        self.desk = desk
+    def __init__(self, harness: LedgerHarness, seed: int) -> None:
+        self.desk = harness
         self.random = random.Random(seed)
         self.open: list[Lease] = []
         self.stale: list[Lease] = []
@@ -315,55 +317,55 @@ class Churn:
         self.seqs: list[int] = []
 
     def step(self) -> None:
-        desk, rng = self.desk, self.random
-        desk.pass_time(rng.choice((0, 1_000, SECOND, 5 * SECOND, 60 * SECOND)))
+        harness, rng = self.desk, self.random
+        harness.pass_time(rng.choice((0, 1_000, SECOND, 5 * SECOND, 60 * SECOND)))
         action = rng.randrange(12)
         if action <= 1:
             self.keys += 1
             key = f"k{rng.randrange(self.keys)}" if rng.random() < 0.2 else f"k{self.keys}"
             body = b"{}" if rng.random() < 0.9 else b"[]"
             delay = rng.choice((0, 0, 3 * SECOND))
-            self.seqs.append(desk.enqueue(key, body, delay_us=delay, priority=rng.randrange(4)).seq)
+            self.seqs.append(harness.enqueue(key, body, delay_us=delay, priority=rng.randrange(4)).seq)
         elif action == 2:
             self.keys += 1
-            self.seqs += desk.publish(f"e{self.keys}", rng.sample(["d1", "d2", "d3"], rng.randrange(4)))
+            self.seqs += harness.publish(f"e{self.keys}", rng.sample(["d1", "d2", "d3"], rng.randrange(4)))
         elif action <= 5:
-            self.open += desk.reserve(rng.randrange(1, 5), 20 * SECOND)
+            self.open += harness.reserve(rng.randrange(1, 5), 20 * SECOND)
         elif action <= 8 and self.open:
             rng.shuffle(self.open)
             count = rng.randrange(1, 4)
             batch, self.open = self.open[:count], self.open[count:]
-            desk.end_all([desk.closing(lease, rng.choice(self.OUTCOMES), rng.random()) for lease in batch])
+            harness.end_all([harness.closing(lease, rng.choice(self.OUTCOMES), rng.random()) for lease in batch])
             self.stale += batch
         elif action == 9:
-            desk.reap()
+            harness.reap()
             if self.stale and rng.random() < 0.5:
-                desk.end(rng.choice(self.stale + self.open), rng.choice((OK, UNSURE, SHUTDOWN)))
+                harness.end(rng.choice(self.stale + self.open), rng.choice((OK, UNSURE, SHUTDOWN)))
         elif action == 10 and self.seqs:
             if rng.random() < 0.3:
-                desk.cancel(rng.choice(self.seqs))
+                harness.cancel(rng.choice(self.seqs))
             else:
-                desk.hold(rng.choice(("d1", "d2")), rng.random() < 0.5)
+                harness.hold(rng.choice(("d1", "d2")), rng.random() < 0.5)
         elif self.seqs:
             seq = rng.choice(self.seqs)
-            if desk.state(seq)["disposition"] == Disposition.DEAD:
-                desk.redrive(seq)
+            if harness.state(seq)["disposition"] == Disposition.DEAD:
+                harness.redrive(seq)
 
 
 @contextlib.contextmanager
-def opened(path: Path | str) -> Iterator[Desk]:
+def opened(path: Path | str) -> Iterator[LedgerHarness]:
     """A desk at a new ledger, closed at the end."""
-    desk = Desk(path)
+    harness = LedgerHarness(path)
     try:
-        yield desk
+        yield harness
     finally:
-        desk.close()
+        harness.close()
 
 
 LEDGERS = ("sqlite", "postgres")
 
 
-def place(request: pytest.FixtureRequest, tmp_path: Path) -> Path | str:
+def ledger_location(request: pytest.FixtureRequest, tmp_path: Path) -> Path | str:
     """Where a new ledger of the fixture's parameter goes: a file, or a schema that has one already."""
     if request.param == "sqlite":
         return tmp_path / "l.db"

@@ -11,7 +11,7 @@ from redrive.ledger.opening import open_ledger
 from redrive.recovery.releases import Releases
 
 
-class Deadly:
+class KillingTransaction:
     """A transaction in which some statement is the last."""
 
     def __init__(self, tx: Any, count: list[int]) -> None:
@@ -30,7 +30,9 @@ def main(url: str, clock: str, redrive: str, number: str) -> None:
     ledger: Any = open_ledger(url, "test", lambda: int(clock))
     count = [int(number)]
     transact = ledger.transact_sync
-    ledger.transact_sync = lambda operation, *rest: transact(lambda tx, now: operation(Deadly(tx, count), now), *rest)
+    ledger.transact_sync = lambda operation, *args: transact(
+        lambda tx, now: operation(KillingTransaction(tx, count), now), *args
+    )
     releases = Releases(ledger)
     while True:
         releases.step(redrive)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.contract.reads_support import OK, REFUSED, Desk
+from tests.contract.reads_support import OK, REFUSED, LedgerHarness
 
 from redrive.domain.gates import Rate
 from redrive.domain.identity import to_text
@@ -17,40 +17,40 @@ from redrive.recovery.releases import Releases
 FAST = Pacing(rate=Rate(1_000_000, 1_000_000), canary=0)
 
 
-def bury(desk: Desk, *keys: str, outcome: Any = REFUSED, **facts: Any) -> list[str]:
+def create_dead_letters(harness: LedgerHarness, *keys: str, outcome: Any = REFUSED, **fields: Any) -> list[str]:
     """Deliveries that are dead after one attempt."""
-    made = [desk.enqueue(key, **facts) for key in keys]
-    for one in made:
-        desk.attempt(outcome, one.seq)
-    return [printed(one.delivery_id) for one in made]
+    enqueued = [harness.enqueue(key, **fields) for key in keys]
+    for delivery in enqueued:
+        harness.attempt(outcome, delivery.seq)
+    return [delivery_id_text(delivery.delivery_id) for delivery in enqueued]
 
 
-def printed(delivery_id: bytes) -> str:
+def delivery_id_text(delivery_id: bytes) -> str:
     return to_text("dlv", delivery_id)
 
 
-def sound(desk: Desk) -> None:
-    report = verify(desk.ledger)
+def assert_consistent(harness: LedgerHarness) -> None:
+    report = verify(harness.ledger)
     assert report.ok, report.problems
 
 
-def attempt_all(desk: Desk) -> None:
+def attempt_all(harness: LedgerHarness) -> None:
     """What waits is delivered."""
-    for lease in desk.reserve(100):
-        desk.end(lease, OK)
+    for lease in harness.reserve(100):
+        harness.end(lease, OK)
 
 
-def of(*deliveries: str, **more: Any) -> Selection:
-    return Selection(deliveries=deliveries, **more)
+def selection_of(*deliveries: str, **options: Any) -> Selection:
+    return Selection(deliveries=deliveries, **options)
 
 
-def released(desk: Desk, selection: Selection | None = None, pacing: Pacing = FAST) -> RedriveView:
+def start_replay(harness: LedgerHarness, selection: Selection | None = None, pacing: Pacing = FAST) -> RedriveView:
     """A plan of what is dead, of which everything that may go out has."""
-    plan = Plans(desk.ledger).create(selection or Selection(), reason="mended", pacing=pacing)
-    Releases(desk.ledger).start(plan.id, attended=True)
-    return stepped(desk, plan)
+    plan = Plans(harness.ledger).create(selection or Selection(), reason="mended", pacing=pacing)
+    Releases(harness.ledger).start(plan.id, attended=True)
+    return step_replay(harness, plan)
 
 
-def stepped(desk: Desk, plan: RedriveView) -> RedriveView:
-    Releases(desk.ledger).step(plan.id)
-    return Plans(desk.ledger).show(plan.id)
+def step_replay(harness: LedgerHarness, plan: RedriveView) -> RedriveView:
+    Releases(harness.ledger).step(plan.id)
+    return Plans(harness.ledger).show(plan.id)

@@ -41,21 +41,21 @@ def session(postgres: PostgresServer) -> Iterator[Sql]:
     postgres.drop_database(name)
 
 
-def one(sql: Sql, expression: str, *params: object) -> Any:
+def select_one(sql: Sql, expression: str, *params: object) -> Any:
     row = sql.execute(f"SELECT {expression}".replace("@", f"{SCHEMA}."), params).fetchone()
     assert row is not None
     return row[0]
 
 
-def each(sql: Sql, expression: str, cases: Sequence[object], kind: str = "text") -> list[Any]:
+def select_each(sql: Sql, expression: str, cases: Sequence[object], kind: str = "text") -> list[Any]:
     """``expression`` of every case, which it calls ``v``, in one query."""
     query = f"SELECT {expression} FROM unnest(%s::{kind}[]) WITH ORDINALITY AS u(v, n) ORDER BY n"
     return [row[0] for row in sql.execute(query.replace("@", f"{SCHEMA}."), (list(cases),))]
 
 
-def refusal(sql: Sql, expression: str, *params: object) -> str:
+def error_message(sql: Sql, expression: str, *params: object) -> str:
     with pytest.raises(psycopg.errors.InvalidParameterValue) as caught:
-        one(sql, expression, *params)
+        select_one(sql, expression, *params)
     return str(caught.value.diag.message_primary)
 
 

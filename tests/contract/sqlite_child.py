@@ -32,13 +32,13 @@ from redrive.ledger.statements import texts
 ROOT = Path(__file__).parents[2]
 
 
-def start(what: str, *arguments: str, user: int | None = None, group: int | None = None) -> subprocess.Popen[str]:
+def start(action: str, *arguments: str, user: int | None = None, group: int | None = None) -> subprocess.Popen[str]:
     """Start a child, which becomes ``user`` once it has loaded everything, and wait until it is ready.
 
     ``group`` is one that the user is in, beside the one of its own.
     """
     child = python.Popen(
-        [sys.executable, "-m", "tests.contract.sqlite_child", f"{user or ''}:{group or ''}", what, *arguments],
+        [sys.executable, "-m", "tests.contract.sqlite_child", f"{user or ''}:{group or ''}", action, *arguments],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,
@@ -100,8 +100,8 @@ def do_work(url: str, name: str, total: str, processes: str) -> dict[str, Any]:
         items = [work(f"k{number}") for number in range(first, first + 50)]
 
         def accept(tx: RawTx, now: int, items: list[Any] = items) -> int:
-            made = enqueue.accept(tx, now, items, path="library", producer=name)
-            return sum(one.decided is AcceptResult.CREATED for one in made)
+            enqueued = enqueue.accept(tx, now, items, path="library", producer=name)
+            return sum(result.decided is AcceptResult.CREATED for result in enqueued)
 
         created += ledger.transact_sync(accept)
     executed = asyncio.run(execute(ledger))
@@ -151,7 +151,7 @@ def do_share(url: str, stay: str) -> bool:
     return True
 
 
-DOINGS: dict[str, Callable[..., Any]] = {
+ACTIONS: dict[str, Callable[..., Any]] = {
     "create": do_create,
     "work": do_work,
     "open": do_open,
@@ -160,7 +160,7 @@ DOINGS: dict[str, Callable[..., Any]] = {
 }
 
 
-def become(user: int, groups: list[int]) -> None:
+def drop_privileges(user: int, groups: list[int]) -> None:
     """Give up all rights but those of ``user``, who may not be able to read this program's own files."""
     texts("sqlite")
     migrations()
@@ -173,7 +173,7 @@ if __name__ == "__main__":
     _, as_user, doing, *rest = sys.argv
     user, _, group = as_user.partition(":")
     if user:
-        become(int(user), [int(group)] if group else [])
+        drop_privileges(int(user), [int(group)] if group else [])
     print("ready", flush=True)
     sys.stdin.readline()
-    print(json.dumps(DOINGS[doing](*rest)))
+    print(json.dumps(ACTIONS[doing](*rest)))

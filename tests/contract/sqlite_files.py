@@ -11,13 +11,13 @@ from redrive.ledger.opening import create
 
 def new_ledger(path: Path, environment: str, now: int) -> None:
     """What ``create`` makes at ``now``, microseconds UTC, in a hundredth of the time."""
-    path.write_bytes(_made(environment, now))
+    path.write_bytes(_template_bytes(environment, now))
 
 
 @cache
-def _made(environment: str, now: int) -> bytes:
+def _template_bytes(environment: str, now: int) -> bytes:
     with TemporaryDirectory() as folder:
         path = Path(folder) / "ledger.db"
         create(f"sqlite:///{path}", environment, lambda: now)
-        assert [each.name for each in path.parent.iterdir()] == [path.name]
+        assert [file.name for file in path.parent.iterdir()] == [path.name]
         return path.read_bytes()

@@ -40,7 +40,7 @@ from redrive.ledger.sqlite.clock import LedgerClock
 from redrive.ledger.sqlite.ledger import SqliteLedger
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx, Row, Tx
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations
 
 ENVIRONMENT = "test"
 R = TypeVar("R", bound=NamedTuple)
@@ -61,19 +61,19 @@ class SqliteSubject(SqliteLedger):
 
     async def accept(self, items: Sequence[NewDelivery], path: str, producer: str, fail: bool) -> list[EnqueueResult]:
         def operation(tx: RawTx, now: int) -> list[EnqueueResult]:
-            made = enqueue.accept(tx, now, items, path=path, producer=producer)
+            enqueued = enqueue.accept(tx, now, items, path=path, producer=producer)
             if fail:
                 raise Fault
-            return made
+            return enqueued
 
         return await self.transact(operation)
 
     async def accept_event(self, event: EventToInsert, fan_out: Sequence[NewDelivery], fail: bool) -> PublishResult:
         def operation(tx: RawTx, now: int) -> PublishResult:
-            (made,) = enqueue.accept_events(tx, now, [(event, fan_out)], path="library", producer="tests")
+            (published,) = enqueue.accept_events(tx, now, [(event, fan_out)], path="library", producer="tests")
             if fail:
                 raise Fault
-            return made
+            return published
 
         return await self.transact(operation)
 
@@ -83,7 +83,9 @@ class SqliteSubject(SqliteLedger):
 
     async def hold(self, destination: str, on: bool) -> None:
         await self.transact(
-            lambda tx, now: registry.hold_waiting(tx, now, destination, 0, 1000, hold=on, actor="tests", reason="tests")
+            lambda tx, now: destinations.hold_waiting(
+                tx, now, destination, 0, 1000, hold=on, actor="tests", reason="tests"
+            )
         )
 
     async def cancel(self, seq: int) -> None:
@@ -123,7 +125,7 @@ class SqliteSubject(SqliteLedger):
     async def force(self, seq: int, **columns: int | None) -> None:
         changes = ", ".join(f"{name} = ?" for name in columns)
         text = f"UPDATE delivery_state SET {changes} WHERE seq = ?"
-        await self._abuse(lambda tx: tx.run(text, (*columns.values(), seq)))
+        await self._attempt_illegal_write(lambda tx: tx.run(text, (*columns.values(), seq)))
 
     async def tamper(self, seq: int, **columns: int | None) -> None:
         changes = ", ".join(f"{name} = ?" for name in columns)
@@ -138,13 +140,13 @@ class SqliteSubject(SqliteLedger):
         await self.transact(operation)
 
     async def rewrite(self, table: str, column: str) -> None:
-        other = f"CASE typeof({column}) WHEN 'integer' THEN {column} + 1 ELSE {column} || 'x' END"
-        await self._abuse(lambda tx: tx.run(f"UPDATE {table} SET {column} = {other}"))
+        new_value = f"CASE typeof({column}) WHEN 'integer' THEN {column} + 1 ELSE {column} || 'x' END"
+        await self._attempt_illegal_write(lambda tx: tx.run(f"UPDATE {table} SET {column} = {new_value}"))
 
     async def erase(self, table: str) -> None:
-        await self._abuse(lambda tx: tx.run(f"DELETE FROM {table}"))
+        await self._attempt_illegal_write(lambda tx: tx.run(f"DELETE FROM {table}"))
 
-    async def _abuse(self, act: Callable[[RawTx], int]) -> None:
+    async def _attempt_illegal_write(self, act: Callable[[RawTx], int]) -> None:
         def operation(tx: RawTx, now: int) -> None:
             try:
                 assert act(tx), "there was nothing to abuse"
@@ -192,12 +194,14 @@ def close(subject: SqliteSubject, ends: Sequence[tuple[Lease, Outcome]]) -> list
     return asyncio.run(subject.close_attempts(1, [closing_of(lease, outcome) for lease, outcome in ends]))
 
 
-def closing_of(x: Lease, outcome: Outcome) -> AttemptCompletion:
+def closing_of(lease: Lease, outcome: Outcome) -> AttemptCompletion:
     """How a lease ended."""
-    return AttemptCompletion(x.seq, x.fence, x.generation, x.attempt, x.started_at, x.deferrals, outcome, 0.0, 1)
+    return AttemptCompletion(
+        lease.seq, lease.fence, lease.generation, lease.attempt, lease.started_at, lease.deferrals, outcome, 0.0, 1
+    )
 
 
-def everything(subject: SqliteSubject) -> dict[str, list[Row]]:
+def all_rows(subject: SqliteSubject) -> dict[str, list[Row]]:
     """Every row but the clock's, which may go on."""
 
     def query(tx: Any) -> dict[str, list[Row]]:

@@ -102,8 +102,8 @@ class Model:
 
     def outcome(self, deleted: set[int]) -> set[int]:
         """Add all rows that repeated sweeps delete. Deleting one row can unblock another."""
-        while (more := self.step(deleted)) != deleted:
-            deleted = more
+        while (next_deleted := self.step(deleted)) != deleted:
+            deleted = next_deleted
         return deleted
 
     def _verdict(self, root: Row, deleted: set[int]) -> str:
@@ -147,6 +147,6 @@ class Model:
 
 def _referrers(table: Table, row: Row, deleted: set[int]) -> Iterator[tuple[Link, Row]]:
     for link in table.links:
-        for other in link.table.rows:
-            if other["serial"] not in deleted and link.connects(other, row):
-                yield link, other
+        for child in link.table.rows:
+            if child["serial"] not in deleted and link.connects(child, row):
+                yield link, child

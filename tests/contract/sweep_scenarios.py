@@ -322,7 +322,8 @@ class Scenario:
         targets = self._random.choices(table.rows, k=len(cases.rows))
         objects = [None if not by_object or (by_tenant and self._chance(0.05)) else row for row in targets]
         tenants = [
-            None if one and self._chance(0.2) else row["tenant"] for row, one in zip(targets, objects, strict=True)
+            None if held_row and self._chance(0.2) else row["tenant"]
+            for row, held_row in zip(targets, objects, strict=True)
         ]
         if by_object:
             options["object"] = _names(self._reference(cases, table, objects))
@@ -332,7 +333,9 @@ class Scenario:
             self._index(cases, "tenant")
         is_open = self._case_state(cases, options)
         scopes = [scope for case, *scope in zip(cases.rows, objects, tenants, strict=True) if is_open(case)]
-        table.holds.append(lambda row: any(one in (None, row) and of in (None, row["tenant"]) for one, of in scopes))
+        table.holds.append(
+            lambda row: any(held_row in (None, row) and tenant in (None, row["tenant"]) for held_row, tenant in scopes)
+        )
         return options
 
     def _case_state(self, cases: Table, options: Options) -> Predicate:

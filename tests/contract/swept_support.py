@@ -46,7 +46,7 @@ class Swept:
     ) -> None:
         """Notes and their holds; what says that a case is over has a type of its own."""
         names = {"note": note, "hold": hold, "released": released, "tenant": tenant, "time": self.time}
-        self.do(*(one.format(**names) for one in SCHEMA))
+        self.do(*(statement.format(**names) for statement in SCHEMA))
 
     def do(self, *statements: str) -> None:
         with self.engine.begin() as db:
@@ -64,8 +64,8 @@ class Swept:
     @contextmanager
     def app(self, clock: Callable[[], int] | None = None, /, **policies: dict[str, Any]) -> Iterator[Redrive]:
         """An application with these policies, for which everything is installed."""
-        given = {name: {"database": self.url, **one} for name, one in policies.items()}
-        with Redrive(self.ledger, cleanup=given, clock=clock) as app:
+        cleanup = {name: {"database": self.url, **policy} for name, policy in policies.items()}
+        with Redrive(self.ledger, cleanup=cleanup, clock=clock) as app:
             app.init()
             app.sweeps.install()
             yield app
@@ -75,9 +75,9 @@ class Swept:
         with self.app(**policies) as app:
             sweeps = [app.sweeps.run(name).id for name in policies]
             app.run(burst=True)
-            return {one.tenant: one.state for one in app.sweeps.tenants(sweeps[-1])}
+            return {view.tenant: view.state for view in app.sweeps.tenants(sweeps[-1])}
 
     def findings(self, **policies: dict[str, Any]) -> dict[str, str | None]:
         """What stops the policies, and what to do about it."""
         with self.app(**policies) as app:
-            return {one.what: one.hint for one in app.sweeps.check() if one.stops}
+            return {finding.what: finding.hint for finding in app.sweeps.check() if finding.stops}

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from tests.contract.reads_support import LEDGERS, REFUSED, Desk, opened, place
+from tests.contract.reads_support import LEDGERS, REFUSED, LedgerHarness, ledger_location, opened
 from tests.wording import mentions
 
 from redrive.auth.tokens import LINK, SESSION, Tokens
@@ -26,35 +26,35 @@ from redrive.recovery.releases import Releases
 
 
 @pytest.fixture(params=LEDGERS)
-def desk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Desk]:
-    with opened(place(request, tmp_path)) as made:
-        yield made
+def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHarness]:
+    with opened(ledger_location(request, tmp_path)) as instance:
+        yield instance
 
 
 @pytest.mark.promise("tokens")
-def test_a_token_stands_for_its_actor_and_is_kept_as_a_digest_alone(desk: Desk) -> None:
-    tokens = Tokens(desk.ledger)
+def test_token_resolves_to_its_actor_and_is_stored_only_as_a_digest(harness: LedgerHarness) -> None:
+    tokens = Tokens(harness.ledger)
     secret, view = tokens.create(
         "ada", Role.OPERATOR, tenants=["zoe", "acme"], event_types=["order.**"], actor="root@host"
     )
     actor = tokens.authenticate(secret)
-    for one in (actor, tokens.authenticate(tokens.sign_in(secret), source="console")):
-        assert (one.tenants, one.event_types) == ({"acme", "zoe"}, {"order.**"})
+    for resolved in (actor, tokens.authenticate(tokens.sign_in(secret), source="console")):
+        assert (resolved.tenants, resolved.event_types) == ({"acme", "zoe"}, {"order.**"})
     assert (actor, actor.role, actor.source) == ("ada", Role.OPERATOR, "api")
     assert tokens.list() == [view]
     assert (view.role, view.tenants, view.event_types) == ("operator", ("acme", "zoe"), ("order.**",))
     assert (view.created_by, view.revoked_at) == ("root@host", None)
-    stored = repr(desk.ask("SELECT * FROM @operator_token")) + repr(desk.ask("SELECT * FROM @audit"))
+    stored = repr(harness.ask("SELECT * FROM @operator_token")) + repr(harness.ask("SELECT * FROM @audit"))
     assert "ada" in stored
     assert secret not in stored
-    for wrong in (secret[:-1], "", "redrive_", "é\ud800"):
+    for invalid_secret in (secret[:-1], "", "redrive_", "é\ud800"):
         with pytest.raises(Unauthenticated, match="unknown"):
-            tokens.authenticate(wrong)
+            tokens.authenticate(invalid_secret)
 
 
 @pytest.mark.promise("tokens")
-def test_a_session_ends_with_its_token_and_with_its_time(desk: Desk) -> None:
-    tokens = Tokens(desk.ledger)
+def test_session_ends_when_its_token_is_revoked_or_expires(harness: LedgerHarness) -> None:
+    tokens = Tokens(harness.ledger)
     secret, view = tokens.create("ada", Role.ADMIN, lasts_us=SESSION + 2 * HOUR)
     first, second = tokens.sign_in(secret), tokens.sign_in(secret)
     assert tokens.authenticate(first, source="console") == "ada"
@@ -72,30 +72,30 @@ def test_a_session_ends_with_its_token_and_with_its_time(desk: Desk) -> None:
         tokens.sign_in(secret)
     short, _ = tokens.create("ada", Role.ADMIN, lasts_us=HOUR)
     session = tokens.sign_in(short)
-    desk.pass_time(HOUR)
+    harness.pass_time(HOUR)
     for act in (lambda: tokens.authenticate(session, source="console"), lambda: tokens.sign_in(short)):
         with pytest.raises(Unauthenticated, match="expired"):
             act()
 
 
 @pytest.mark.promise("tokens", "console-closed")
-def test_a_link_signs_in_once_and_within_the_hour(desk: Desk) -> None:
-    tokens = Tokens(desk.ledger)
+def test_a_link_signs_in_once_and_within_the_hour(harness: LedgerHarness) -> None:
+    tokens = Tokens(harness.ledger)
     link, late = tokens.create_sign_in_link("ada", Role.ADMIN), tokens.create_sign_in_link("ada", Role.ADMIN)
     session = tokens.sign_in(link)
     with pytest.raises(Unauthenticated, match="already used"):
         tokens.sign_in(link)
-    desk.pass_time(LINK)
+    harness.pass_time(LINK)
     assert tokens.authenticate(session, source="console").role is Role.ADMIN
     with pytest.raises(Unauthenticated, match="expired"):
         tokens.sign_in(late)
-    desk.pass_time(2 * SESSION)
+    harness.pass_time(2 * SESSION)
     tokens.sign_in(tokens.create_sign_in_link("ada", Role.ADMIN))
-    assert desk.ask("SELECT count(*) FROM @operator_token") == [(2,)], "what has run out is taken away"
+    assert harness.ask("SELECT count(*) FROM @operator_token") == [(2,)], "what has run out is taken away"
 
 
-def test_what_cannot_be_a_token_is_refused(desk: Desk) -> None:
-    tokens = Tokens(desk.ledger)
+def test_invalid_token_arguments_are_rejected(harness: LedgerHarness) -> None:
+    tokens = Tokens(harness.ledger)
     with pytest.raises(InvalidInput, match="at least one"):
         tokens.create("ada", Role.VIEWER, tenants=[])
     with pytest.raises(InvalidInput, match="at least one"):
@@ -111,116 +111,123 @@ def test_what_cannot_be_a_token_is_refused(desk: Desk) -> None:
     assert tokens.list() == []
 
 
-def bury(desk: Desk, tenant: str, key: str = "one") -> str:
-    one = desk.enqueue(f"{key} of {tenant}", tenant=tenant)
-    desk.attempt(REFUSED, one.seq)
-    return to_text("dlv", one.delivery_id)
+def create_dead_letter(harness: LedgerHarness, tenant: str, key: str = "one") -> str:
+    delivery = harness.enqueue(f"{key} of {tenant}", tenant=tenant)
+    harness.attempt(REFUSED, delivery.seq)
+    return to_text("dlv", delivery.delivery_id)
 
 
 @pytest.mark.promise("roles-in-use-cases")
-def test_roles_and_tenants_hold_wherever_something_is_changed(desk: Desk) -> None:
-    waiting = to_text("dlv", desk.enqueue("waits").delivery_id)
-    pausing, operations, tokens = Pausing(desk.ledger), Operations(desk.ledger), Tokens(desk.ledger)
+def test_roles_and_tenants_are_enforced_on_every_change(harness: LedgerHarness) -> None:
+    waiting = to_text("dlv", harness.enqueue("waits").delivery_id)
+    pausing, operations, tokens = Pausing(harness.ledger), Operations(harness.ledger), Tokens(harness.ledger)
     pausing.pause(Gate(GateKind.TENANT, "acme"), reason="moving")
-    before = desk.ask("SELECT count(*) FROM @audit")
-    looks, others = Actor("ada", Role.VIEWER, "api"), Actor("ben", Role.APPROVER, "api", frozenset({"zoe"}))
-    events = Actor("eve", Role.ADMIN, "api", None, frozenset({"**"}))
-    tries: list[Callable[[str], object]] = [
-        lambda who: pausing.pause(Gate(GateKind.ALL), reason="x", actor=who),
-        lambda who: pausing.pause(Gate(GateKind.DESTINATION, "job"), reason="x", actor=who),
-        lambda who: pausing.resume(Gate(GateKind.TENANT, "acme"), reason="x", actor=who),
-        lambda who: pausing.hold(waiting, reason="x", actor=who),
-        lambda who: pausing.release(waiting, reason="x", actor=who),
-        lambda who: operations.cancel(waiting, reason="x", actor=who),
-        lambda who: tokens.create("eve", Role.ADMIN, actor=who),
-        lambda who: tokens.revoke("tok_x", actor=who),
+    before = harness.ask("SELECT count(*) FROM @audit")
+    viewer, other_tenant_actor = (
+        Actor("ada", Role.VIEWER, "api"),
+        Actor("ben", Role.APPROVER, "api", frozenset({"zoe"})),
+    )
+    event_scoped_actor = Actor("eve", Role.ADMIN, "api", None, frozenset({"**"}))
+    actions: list[Callable[[str], object]] = [
+        lambda actor: pausing.pause(Gate(GateKind.ALL), reason="x", actor=actor),
+        lambda actor: pausing.pause(Gate(GateKind.DESTINATION, "job"), reason="x", actor=actor),
+        lambda actor: pausing.resume(Gate(GateKind.TENANT, "acme"), reason="x", actor=actor),
+        lambda actor: pausing.hold(waiting, reason="x", actor=actor),
+        lambda actor: pausing.release(waiting, reason="x", actor=actor),
+        lambda actor: operations.cancel(waiting, reason="x", actor=actor),
+        lambda actor: tokens.create("eve", Role.ADMIN, actor=actor),
+        lambda actor: tokens.revoke("tok_x", actor=actor),
     ]
-    for act in tries:
-        for who in (looks, others, events):
-            with pytest.raises(Forbidden if who is looks else (Forbidden, NotFound)):
-                act(who)
-    assert desk.ask("SELECT count(*) FROM @audit") == before
-    mine = Actor("cleo", Role.OPERATOR, "api", frozenset({"acme"}))
-    pausing.resume(Gate(GateKind.TENANT, "acme"), reason="moved", actor=mine)
-    pausing.hold(waiting, reason="look at it", actor=mine)
-    assert operations.cancel(waiting, reason="not needed", actor=mine)
+    for action in actions:
+        for actor in (viewer, other_tenant_actor, event_scoped_actor):
+            with pytest.raises(Forbidden if actor is viewer else (Forbidden, NotFound)):
+                action(actor)
+    assert harness.ask("SELECT count(*) FROM @audit") == before
+    own_tenant_actor = Actor("cleo", Role.OPERATOR, "api", frozenset({"acme"}))
+    pausing.resume(Gate(GateKind.TENANT, "acme"), reason="moved", actor=own_tenant_actor)
+    pausing.hold(waiting, reason="look at it", actor=own_tenant_actor)
+    assert operations.cancel(waiting, reason="not needed", actor=own_tenant_actor)
 
 
 @pytest.mark.promise("roles-in-use-cases", "api-tenants")
-def test_what_others_have_dead_is_no_difference_for_who_may_not_see_it(desk: Desk) -> None:
-    bury(desk, "acme")
-    plans = Plans(desk.ledger)
+def test_plan_diff_ignores_dead_letters_of_other_tenants(harness: LedgerHarness) -> None:
+    create_dead_letter(harness, "acme")
+    plans = Plans(harness.ledger)
     plan = plans.create(Selection(), reason="mended")
-    bury(desk, "zoe")
+    create_dead_letter(harness, "zoe")
     assert plans.diff(plan.id, actor=Actor("ada", Role.APPROVER, "api", frozenset({"acme"}))).new == 0
     assert plans.diff(plan.id).new == 1
 
 
 @pytest.mark.promise("roles-in-use-cases")
-def test_a_redrive_of_others_work_is_not_there(desk: Desk) -> None:
-    bury(desk, "acme")
-    bury(desk, "zoe")
-    plans, releases = Plans(desk.ledger), Releases(desk.ledger)
-    both = plans.create(Selection(), reason="mended")
-    own = plans.create(Selection(DeadLetterFilter(tenant="acme")), reason="mended") if both.selected == 1 else both
-    assert own.selected == 2
+def test_replay_that_includes_other_tenants_is_not_found(harness: LedgerHarness) -> None:
+    create_dead_letter(harness, "acme")
+    create_dead_letter(harness, "zoe")
+    plans, releases = Plans(harness.ledger), Releases(harness.ledger)
+    shared_plan = plans.create(Selection(), reason="mended")
+    plan = (
+        plans.create(Selection(DeadLetterFilter(tenant="acme")), reason="mended")
+        if shared_plan.selected == 1
+        else shared_plan
+    )
+    assert plan.selected == 2
     ada = Actor("ada", Role.APPROVER, "api", frozenset({"acme"}))
     assert plans.list(actor=ada) == []
     for act in (
-        lambda: plans.show(both.id, actor=ada),
-        lambda: plans.approve(both.id, reason="fine", actor=ada),
-        lambda: plans.reject(both.id, reason="no", actor=ada),
-        lambda: releases.start(both.id, actor=ada),
-        lambda: releases.halt(both.id, reason="no", actor=ada),
+        lambda: plans.show(shared_plan.id, actor=ada),
+        lambda: plans.approve(shared_plan.id, reason="fine", actor=ada),
+        lambda: plans.reject(shared_plan.id, reason="no", actor=ada),
+        lambda: releases.start(shared_plan.id, actor=ada),
+        lambda: releases.halt(shared_plan.id, reason="no", actor=ada),
     ):
         with pytest.raises(NotFound, match="replay rdr_"):
             act()
-    plans.reject(both.id, reason="one by one", actor="ben")
-    mine = plans.create(Selection(DeadLetterFilter(tenant="acme")), reason="mended", actor=ada)
-    releases.start(mine.id, actor=ada)
-    assert [view.id for view in plans.list(actor=ada)] == [mine.id]
-    assert [view.id for view in releases.list_running(actor=ada)] == [mine.id]
+    plans.reject(shared_plan.id, reason="one by one", actor="ben")
+    own_plan = plans.create(Selection(DeadLetterFilter(tenant="acme")), reason="mended", actor=ada)
+    releases.start(own_plan.id, actor=ada)
+    assert [view.id for view in plans.list(actor=ada)] == [own_plan.id]
+    assert [view.id for view in releases.list_running(actor=ada)] == [own_plan.id]
     assert releases.list_running(actor=Actor("eve", Role.ADMIN, "api", frozenset({"zoe"}))) == []
     plans.create(Selection(DeadLetterFilter(tenant="zoe")), reason="mended")
-    bury(desk, "acme", "another")
-    counts_theirs = plans.create(Selection(), reason="mended")
-    assert (counts_theirs.selected, counts_theirs.shown["left_out"]) == (1, {"elsewhere": 2})
-    assert [view.id for view in plans.list(actor=ada)] == [mine.id]
+    create_dead_letter(harness, "acme", "another")
+    unscoped_plan = plans.create(Selection(), reason="mended")
+    assert (unscoped_plan.selected, unscoped_plan.shown["left_out"]) == (1, {"elsewhere": 2})
+    assert [view.id for view in plans.list(actor=ada)] == [own_plan.id]
 
 
 @pytest.mark.promise("api-event-types", "roles-in-use-cases")
-def test_who_has_some_event_types_finds_counts_and_brings_back_their_work_alone(desk: Desk) -> None:
+def test_event_type_scope_limits_search_counts_and_replays(harness: LedgerHarness) -> None:
     types = ["order.paid", "order.refund.partial", "Order.paid", "order_s.paid", "invoice.sent"]
     for event_type in types:
-        desk.attempt(REFUSED, desk.publish(event_type, ["hooks"], event_type)[0])
-    bury(desk, "acme")  # a job
-    operations, plans = Operations(desk.ledger), Plans(desk.ledger)
-    for chosen in ("order.paid", "order.*", "order.**", "*", "*.paid invoice.sent", "order.*.partial", "*.refund.**"):
-        wanted = sorted(one for one in types if matches_any(map(EventFilter.parse, chosen.split()), one))
-        filters = DeadLetterFilter(event_types=chosen.split())
-        assert sorted(str(one.event_type) for one in operations.dead_letters(filters).items) == wanted
-        assert sum(one.count for one in operations.dead_letter_counts(filters)) == len(wanted)
-        found = operations.search(DeliveryFilter(event_types=chosen.split())).items
-        assert sorted(str(one.event_type) for one in found) == wanted
+        harness.attempt(REFUSED, harness.publish(event_type, ["hooks"], event_type)[0])
+    create_dead_letter(harness, "acme")  # a job
+    operations, plans = Operations(harness.ledger), Plans(harness.ledger)
+    for patterns in ("order.paid", "order.*", "order.**", "*", "*.paid invoice.sent", "order.*.partial", "*.refund.**"):
+        expected = sorted(name for name in types if matches_any(map(EventFilter.parse, patterns.split()), name))
+        filters = DeadLetterFilter(event_types=patterns.split())
+        assert sorted(str(dead_letter.event_type) for dead_letter in operations.dead_letters(filters).items) == expected
+        assert sum(group.count for group in operations.dead_letter_counts(filters)) == len(expected)
+        deliveries = operations.search(DeliveryFilter(event_types=patterns.split())).items
+        assert sorted(str(delivery.event_type) for delivery in deliveries) == expected
     ada = Actor("ada", Role.APPROVER, "api", None, frozenset({"order.**"}))
     assert plans.preview(Selection(), actor=ada).event_types == ("order.refund.partial", "order.paid")
     with pytest.raises(Forbidden):
         plans.preview(Selection(DeadLetterFilter(event_type="invoice.sent")), actor=ada)
-    own = Selection(DeadLetterFilter(event_types=("order.**",)))
-    mine = plans.create(own, reason="mended", actor=ada)
-    assert (mine.selected, plans.diff(mine.id, actor=ada).new) == (2, 0)
-    rest = plans.create(Selection(), reason="mended")
-    assert [view.id for view in plans.list(actor=ada)] == [mine.id]
+    selection = Selection(DeadLetterFilter(event_types=("order.**",)))
+    own_plan = plans.create(selection, reason="mended", actor=ada)
+    assert (own_plan.selected, plans.diff(own_plan.id, actor=ada).new) == (2, 0)
+    other_plan = plans.create(Selection(), reason="mended")
+    assert [view.id for view in plans.list(actor=ada)] == [own_plan.id]
     with pytest.raises(NotFound, match="replay rdr_"):
-        plans.reject(rest.id, reason="no", actor=ada)
+        plans.reject(other_plan.id, reason="no", actor=ada)
 
 
 @pytest.mark.promise("console-refusals")
-def test_a_refusal_is_an_audit_entry_with_who_what_and_why(desk: Desk) -> None:
-    audit = Audit(desk.ledger)
+def test_denied_access_is_audited_with_actor_action_and_reason(harness: LedgerHarness) -> None:
+    audit = Audit(harness.ledger)
     number = audit.refuse(Actor("ada", Role.VIEWER, "console"), "halt a redrive", "a viewer cannot halt a redrive")
-    (found,) = audit.list(AuditFilter(action="access")).items
-    assert (found.entry.entry, found.entry.actor, found.entry.role) == (number, "ada", "viewer")
-    assert mentions(found.did, "refused", "halt a redrive")
-    assert mentions(found.change, "viewer cannot", "halt a redrive")
+    (record,) = audit.list(AuditFilter(action="access")).items
+    assert (record.entry.entry, record.entry.actor, record.entry.role) == (number, "ada", "viewer")
+    assert mentions(record.did, "refused", "halt a redrive")
+    assert mentions(record.change, "viewer cannot", "halt a redrive")
     assert audit.verify().ok

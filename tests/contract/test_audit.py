@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 from tests.acceptance.cli_rig import receiver
-from tests.contract.reads_support import LEDGERS, OK, Desk, opened, place
+from tests.contract.reads_support import LEDGERS, OK, LedgerHarness, ledger_location, opened
 from tests.wording import mentions
 
 from redrive import AddressPolicy, DestinationSettings, Redrive, SigningSecret
@@ -37,36 +37,38 @@ Run = Callable[..., int]
 
 
 @pytest.fixture(params=LEDGERS)
-def desk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Desk]:
-    with opened(place(request, tmp_path)) as made:
-        yield made
+def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHarness]:
+    with opened(ledger_location(request, tmp_path)) as instance:
+        yield instance
 
 
 @pytest.fixture
-def app(desk: Desk) -> Iterator[Redrive]:
-    with Redrive(desk.url, environment="test", clock=desk.clock) as made:
-        yield made
+def app(harness: LedgerHarness) -> Iterator[Redrive]:
+    with Redrive(harness.url, environment="test", clock=harness.clock) as application:
+        yield application
 
 
 @pytest.fixture
-def audit(desk: Desk) -> Audit:
-    return Audit(desk.ledger)
+def audit(harness: LedgerHarness) -> Audit:
+    return Audit(harness.ledger)
 
 
-def write(desk: Desk, count: int, first: int = 1) -> None:
+def write_entries(harness: LedgerHarness, count: int, first: int = 1) -> None:
     """Entries that all say something else."""
     for number in range(first, first + count):
-        desk.pass_time(SECOND)
-        who = ANN if number % 2 else "redrive"
-        desk.ledger.transact_sync(
-            lambda tx, now, who=who, number=number: append_audit(tx, now, who, "gate.paused", f"tenant t{number}", "x")
+        harness.pass_time(SECOND)
+        actor = ANN if number % 2 else "redrive"
+        harness.ledger.transact_sync(
+            lambda tx, now, actor=actor, number=number: append_audit(
+                tx, now, actor, "gate.paused", f"tenant t{number}", "x"
+            )
         )
 
 
 # --- what it says -------------------------------------------------------------------------------------
 
 
-def decide(app: Redrive, desk: Desk) -> str:
+def perform_every_action(app: Redrive, harness: LedgerHarness) -> str:
     """One of every decision; returns the ID of a delivery."""
     registry, pausing, gate = app.destinations, app.operations.pausing, Gate(GateKind.TENANT, "acme")
     settings = DestinationSettings(
@@ -91,8 +93,8 @@ def decide(app: Redrive, desk: Desk) -> str:
     app.limits.set(gate, rate="5/s", actor=ANN)
     app.limits.set(gate, rate="8/s", actor=ANN)
     app.limits.clear(gate, actor=ANN)
-    delivery = to_text("dlv", desk.item("one").delivery_id)
-    desk.enqueue("one")
+    delivery = to_text("dlv", harness.item("one").delivery_id)
+    harness.enqueue("one")
     pausing.hold(delivery.upper(), reason="look", actor=ANN)
     pausing.release(delivery, reason="fine", actor=ANN)
     app.operations.cancel(delivery, reason="twice", actor=ANN)
@@ -101,19 +103,19 @@ def decide(app: Redrive, desk: Desk) -> str:
 
 @pytest.mark.promise("audit-tells-each-decision")
 @pytest.mark.full_except("sqlite")
-def test_each_decision_says_who_did_what_from_what_to_what_why_and_from_where(desk: Desk, app: Redrive) -> None:
-    delivery = decide(app, desk)
-    found = app.audit.list(limit=100).items[::-1]
-    until, place = "2027-01-15 09:00:00Z", "https://hooks.example.com:443/..."
-    assert [(item.did, item.change, item.entry.reason) for item in found] == [
+def test_each_action_records_actor_change_reason_and_source(harness: LedgerHarness, app: Redrive) -> None:
+    delivery = perform_every_action(app, harness)
+    records = app.audit.list(limit=100).items[::-1]
+    until, masked_url = "2027-01-15 09:00:00Z", "https://hooks.example.com:443/..."
+    assert [(item.did, item.change, item.entry.reason) for item in records] == [
         (
             "added destination books",
-            f"url {place}, headers X-Shop: ***, secrets env:OLD",
+            f"url {masked_url}, headers X-Shop: ***, secrets env:OLD",
             None,
         ),
         (
             "changed destination books",
-            f"url {place} → {place} (another path), "
+            f"url {masked_url} → {masked_url} (another path), "
             f"max_attempts {WEBHOOKS.max_attempts} → 99, base {span(WEBHOOKS.base)} → 7 s",
             "they moved",
         ),
@@ -133,19 +135,19 @@ def test_each_decision_says_who_did_what_from_what_to_what_why_and_from_where(de
         (f"released delivery {delivery}", "held → waiting", "fine"),
         (f"cancelled delivery {delivery}", "waiting → cancelled", "twice"),
     ]
-    assert {(item.entry.actor, item.entry.role, item.entry.source) for item in found} == {(ANN, "admin", "cli")}
+    assert {(item.entry.actor, item.entry.role, item.entry.source) for item in records} == {(ANN, "admin", "cli")}
     stored = json.dumps([entry.as_dict() for entry in app.audit.export()])
     assert not re.search("t0ken|t1ken|s3ven|e1ght", stored)
     assert app.audit.verify().ok
 
 
 @pytest.mark.promise("audit-tells-each-decision")
-def test_a_purge_says_by_which_rules_it_took_what(desk: Desk, app: Redrive) -> None:
+def test_purge_records_its_rules_and_deleted_counts(harness: LedgerHarness, app: Redrive) -> None:
     from redrive.ledger.tables.retention import RetentionRules
 
-    desk.enqueue("one")
-    desk.attempt(OK)
-    desk.pass_time(2 * DAY)
+    harness.enqueue("one")
+    harness.attempt(OK)
+    harness.pass_time(2 * DAY)
     app.operations.purge(RetentionRules.parse("delivered=1d"), actor=ANN, reason="full disk")
     (item,) = app.audit.list().items
     assert mentions(item.did, "deleted", "retention")
@@ -154,11 +156,11 @@ def test_a_purge_says_by_which_rules_it_took_what(desk: Desk, app: Redrive) -> N
 
 
 @pytest.mark.promise("audit-tells-each-decision", "cli-destination-test")
-def test_a_test_of_a_destination_is_evidence(desk: Desk) -> None:
+def test_destination_test_is_audited(harness: LedgerHarness) -> None:
     with receiver() as server:
         guard = AddressPolicy.build(["127.0.0.0/8"], [server.port], allow_http=True)
         server.answers["/down"] = 503
-        with Redrive(desk.url, environment="test", clock=desk.clock, address_policy=guard) as app:
+        with Redrive(harness.url, environment="test", clock=harness.clock, address_policy=guard) as app:
             unset = (SigningSecret("env:NOT_SET_HERE"),)
             for name, secrets in (("ok", ()), ("down", ()), ("unset", unset)):
                 app.destinations.add(
@@ -169,16 +171,16 @@ def test_a_test_of_a_destination_is_evidence(desk: Desk) -> None:
             with pytest.raises(RedriveError, match="NOT_SET_HERE"):
                 app.destinations.test("unset")
             ids = {item.destination_id: item.name for item in app.destinations.list()}
-            found = app.audit.list(AuditFilter(action="destination.tested")).items[::-1]
-    told = [(ids[item.entry.target], json.loads(item.entry.after or "")) for item in found]
-    assert [(name, after["ok"], after["status"]) for name, after in told] == [
+            records = app.audit.list(AuditFilter(action="destination.tested")).items[::-1]
+    results = [(ids[item.entry.target], json.loads(item.entry.after or "")) for item in records]
+    assert [(name, after["ok"], after["status"]) for name, after in results] == [
         ("ok", True, 200),
         ("down", False, 503),
         ("unset", False, None),
     ]
-    assert found[0].did == "tested destination ok"
-    assert re.match("succeeded: status 200 after .*s$", found[0].change)
-    assert found[2].change == "failed: secret_unavailable"
+    assert records[0].did == "tested destination ok"
+    assert re.match("succeeded: status 200 after .*s$", records[0].change)
+    assert records[2].change == "failed: secret_unavailable"
 
 
 # --- search and export --------------------------------------------------------------------------------
@@ -189,31 +191,33 @@ def targets(items: list[AuditChange]) -> list[str]:
 
 
 @pytest.mark.promise("audit-searched")
-def test_it_is_found_by_everything_that_it_says(desk: Desk, app: Redrive) -> None:
-    def found(**chosen: Any) -> list[str]:
-        return [f"{item.entry.entry}" for item in app.audit.list(AuditFilter(**chosen)).items]
+def test_entries_can_be_filtered_by_every_field(harness: LedgerHarness, app: Redrive) -> None:
+    def search(**filters: Any) -> list[str]:
+        return [f"{item.entry.entry}" for item in app.audit.list(AuditFilter(**filters)).items]
 
-    made = app.destinations.add("acme", DestinationSettings("https://example.com/"), actor=ANN, reason="They Asked")
-    start = desk.now
-    desk.pass_time(HOUR)
+    destination = app.destinations.add(
+        "acme", DestinationSettings("https://example.com/"), actor=ANN, reason="They Asked"
+    )
+    start = harness.now
+    harness.pass_time(HOUR)
     app.limits.set(Gate(GateKind.TENANT, "acme"), rate="5/s", actor="bob")
-    app.limits.set(Gate(GateKind.DESTINATION, made.destination_id), rate="5/s", actor="bob_b", reason="100%")
+    app.limits.set(Gate(GateKind.DESTINATION, destination.destination_id), rate="5/s", actor="bob_b", reason="100%")
     app.limits.set(Gate(GateKind.TENANT, "other"), rate="5/s", actor=Actor("bob", Role.ADMIN, "api"))
-    assert found() == ["4", "3", "2", "1"]
-    assert found(actor="bob") == ["4", "2"]
-    assert found(actor="bob", source="api") == ["4"]
-    assert (found(action="limit"), found(action="limit.set"), found(action="lim")) == (["4", "3", "2"],) * 2 + ([],)
-    assert found(target="acme") == ["3", "2", "1"]
-    assert found(target="tenant acme") == ["2"]
-    assert found(target=made.destination_id) == ["3", "1"]
-    assert (found(text="THEY asked"), found(text="%"), found(text="b_b"), found(text="ob")) == (
+    assert search() == ["4", "3", "2", "1"]
+    assert search(actor="bob") == ["4", "2"]
+    assert search(actor="bob", source="api") == ["4"]
+    assert (search(action="limit"), search(action="limit.set"), search(action="lim")) == (["4", "3", "2"],) * 2 + ([],)
+    assert search(target="acme") == ["3", "2", "1"]
+    assert search(target="tenant acme") == ["2"]
+    assert search(target=destination.destination_id) == ["3", "1"]
+    assert (search(text="THEY asked"), search(text="%"), search(text="b_b"), search(text="ob")) == (
         ["1"],
         ["3"],
         ["3"],
         ["4", "3", "2"],
     )
-    assert found(text="acm") == ["3", "2", "1"]
-    assert (found(since=start + 1), found(until=start + 1), found(since=start, until=start + HOUR)) == (
+    assert search(text="acm") == ["3", "2", "1"]
+    assert (search(since=start + 1), search(until=start + 1), search(since=start, until=start + HOUR)) == (
         ["4", "3", "2"],
         ["1"],
         ["1"],
@@ -221,17 +225,17 @@ def test_it_is_found_by_everything_that_it_says(desk: Desk, app: Redrive) -> Non
 
 
 @pytest.mark.promise("audit-searched")
-def test_pages_join_whatever_arrives_meanwhile(desk: Desk, audit: Audit) -> None:
-    write(desk, 10)
-    seen, after = [], None
+def test_pagination_is_stable_while_entries_are_added(harness: LedgerHarness, audit: Audit) -> None:
+    write_entries(harness, 10)
+    listed_targets, after = [], None
     while True:
         page = audit.list(after=after, limit=4)
-        seen += targets(page.items)
+        listed_targets += targets(page.items)
         after = page.next
         if after is None:
             break
-        write(desk, 1, first=90)
-    assert seen == [f"tenant t{number}" for number in range(10, 0, -1)]
+        write_entries(harness, 1, first=90)
+    assert listed_targets == [f"tenant t{number}" for number in range(10, 0, -1)]
     with pytest.raises(InvalidInput, match="invalid cursor"):
         audit.list(after="nonsense")
 
@@ -239,9 +243,9 @@ def test_pages_join_whatever_arrives_meanwhile(desk: Desk, audit: Audit) -> None
 @pytest.mark.promise("audit-searched")
 @pytest.mark.full_except("postgres")
 def test_an_export_can_be_checked_without_redrive(
-    desk: Desk, app: Redrive, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    harness: LedgerHarness, app: Redrive, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    decide(app, desk)
+    perform_every_action(app, harness)
     app.limits.set(Gate(GateKind.ALL), rate="5/s", reason="größer\n=1+1")
     lines = [json.dumps(entry.as_dict()) for entry in app.audit.export()]
     page = (Path(__file__).parents[2] / "docs" / "audit.md").read_text("utf-8")
@@ -255,7 +259,7 @@ def test_an_export_can_be_checked_without_redrive(
 
 
 @pytest.mark.promise("audit-searched")
-def test_text_stays_text_in_a_spreadsheet(desk: Desk, app: Redrive) -> None:
+def test_csv_export_escapes_spreadsheet_formulas(harness: LedgerHarness, app: Redrive) -> None:
     reasons = ["=1+1", "+1", "-1", "@SUM(A1)", "\tx", " =1", "\uff1d1", 'a, "b"\r\nc', "plain = 1", "größer"]
     for number, reason in enumerate(reasons):
         app.limits.set(Gate(GateKind.TENANT, f"t{number}"), rate="5/s", actor="=cmd", reason=reason)
@@ -269,7 +273,7 @@ def test_text_stays_text_in_a_spreadsheet(desk: Desk, app: Redrive) -> None:
 
 @pytest.mark.promise("audit-searched")
 @pytest.mark.parametrize("separator", [",", ";", "\t", "|"])
-def test_text_stays_text_however_a_spreadsheet_separates_cells(desk: Desk, app: Redrive, separator: str) -> None:
+def test_csv_export_escapes_formulas_for_every_separator(harness: LedgerHarness, app: Redrive, separator: str) -> None:
     for number, sign in enumerate("=+-@\uff1d"):
         reason = f'changed;{sign}1+1;x\t{sign}1| {sign}1\n{sign}1;"{sign}1";\'{sign}1, {sign}1'
         app.limits.set(Gate(GateKind.TENANT, f"t{number}"), rate="5/s", reason=reason)
@@ -281,16 +285,16 @@ def test_text_stays_text_however_a_spreadsheet_separates_cells(desk: Desk, app: 
 
 @pytest.mark.promise("audit-searched", "audit-damage-found")
 @pytest.mark.full
-def test_a_long_audit_is_read_a_page_at_a_time(desk: Desk, audit: Audit) -> None:
-    def many(tx: Tx, now: int) -> None:
+def test_a_long_audit_is_read_a_page_at_a_time(harness: LedgerHarness, audit: Audit) -> None:
+    def append_entries(tx: Tx, now: int) -> None:
         for number in range(2000):
             append_audit(tx, now, ANN, "event_type.schema", f"t{number}", None, None, f"{number}".ljust(6000, "."))
 
-    desk.ledger.transact_sync(many)
-    kept = audit.checkpoint()
+    harness.ledger.transact_sync(append_entries)
+    checkpoint = audit.checkpoint()
     tracemalloc.start()
     try:
-        assert audit.verify([kept]).entries == 2000
+        assert audit.verify([checkpoint]).entries == 2000
         assert sum(1 for _ in csv_lines(audit.export())) == 2001
         peak = tracemalloc.get_traced_memory()[1]
     finally:
@@ -301,27 +305,27 @@ def test_a_long_audit_is_read_a_page_at_a_time(desk: Desk, audit: Audit) -> None
 # --- damage -------------------------------------------------------------------------------------------
 
 
-def damage(desk: Desk, harm: Callable[[Run], object]) -> None:
+def tamper(harness: LedgerHarness, corrupt: Callable[[Run], object]) -> None:
     """What its triggers would not let in."""
 
     def operation(tx: Tx, now: int) -> None:
-        if desk.dialect == "sqlite":
+        if harness.dialect == "sqlite":
             tx.run("DROP TRIGGER IF EXISTS audit_no_update")
             tx.run("DROP TRIGGER IF EXISTS audit_no_delete")
         else:
             tx.run("SET LOCAL session_replication_role = replica")
 
         def run(statement: str, *values: Any) -> int:
-            changed = tx.run(desk.text(statement), values)
+            changed = tx.run(harness.text(statement), values)
             assert changed > 0, statement
             return changed
 
-        harm(run)
+        corrupt(run)
 
-    desk.ledger.transact_sync(operation)
+    harness.ledger.transact_sync(operation)
 
 
-def make_room(run: Run) -> None:
+def shift_entries(run: Run) -> None:
     """Entry 4 becomes 5, and so on."""
     run("UPDATE @audit SET audit = -audit - 1 WHERE audit >= 4")
     run("UPDATE @audit SET audit = -audit WHERE audit < 0")
@@ -356,7 +360,7 @@ def reorder_neighbours_at_the_end(run: Run) -> None:
 
 
 def insert(run: Run) -> None:
-    make_room(run)
+    shift_entries(run)
     run("INSERT INTO @audit (audit, at, actor, action, target, digest)"
         " SELECT 4, at, 'eve', action, target, digest FROM @audit WHERE audit = 3")  # fmt: skip
 
@@ -379,108 +383,114 @@ DAMAGE = [
 
 
 @pytest.mark.promise("audit-damage-found", "audit-chained")
-@pytest.mark.parametrize(("harm", "entry", "how"), DAMAGE, ids=[harm.__name__ for harm, _, _ in DAMAGE])
-def test_the_first_wrong_entry_is_named_and_how(
-    desk: Desk, audit: Audit, harm: Callable[[Run], None], entry: int, how: TamperingKind
+@pytest.mark.parametrize(("harm", "entry", "damage_kind"), DAMAGE, ids=[harm.__name__ for harm, _, _ in DAMAGE])
+def test_verify_reports_the_first_damaged_entry_and_the_kind_of_damage(
+    harness: LedgerHarness, audit: Audit, harm: Callable[[Run], None], entry: int, damage_kind: TamperingKind
 ) -> None:
-    write(desk, 8)
+    write_entries(harness, 8)
     assert audit.verify().ok
-    damage(desk, harm)
+    tamper(harness, harm)
     report = audit.verify()
-    assert [(wrong.entry, wrong.how) for wrong in report.wrong] == [(entry, how)], report
+    assert [(problem.entry, problem.how) for problem in report.wrong] == [(entry, damage_kind)], report
     assert (report.ok, report.checkpoint) == (False, None)
 
 
 @pytest.mark.promise("audit-damage-found")
-def test_an_entry_with_a_digest_of_its_own_is_found_too(desk: Desk, audit: Audit) -> None:
-    write(desk, 8)
-    ((previous,),) = desk.ask("SELECT digest FROM @audit WHERE audit = 3")
+def test_inserted_entry_with_a_valid_digest_is_detected(harness: LedgerHarness, audit: Audit) -> None:
+    write_entries(harness, 8)
+    ((previous,),) = harness.ask("SELECT digest FROM @audit WHERE audit = 3")
     digest = audit_digest(previous, 5, "eve", "gate.paused", "x", None, None, None)
 
-    def harm(run: Run) -> None:
-        make_room(run)
+    def corrupt(run: Run) -> None:
+        shift_entries(run)
         run("INSERT INTO @audit (audit, at, actor, action, target, digest) VALUES (4, 5, 'eve', 'gate.paused', 'x', ?)",
             digest)  # fmt: skip
 
-    damage(desk, harm)
-    (wrong,) = audit.verify().wrong
-    assert (wrong.entry, wrong.how) == (4, TamperingKind.INSERTED)
+    tamper(harness, corrupt)
+    (problem,) = audit.verify().wrong
+    assert (problem.entry, problem.how) == (4, TamperingKind.INSERTED)
 
 
-def rewrite(desk: Desk) -> None:
+def rewrite(harness: LedgerHarness) -> None:
     """All of it anew, digests included, without what was said of entry 5."""
-    rows = desk.ledger.read_sync(lambda tx: tx.rows(sql("audit_after"), (0, 100)))
+    rows = harness.ledger.read_sync(lambda tx: tx.rows(sql("audit_after"), (0, 100)))
 
-    def harm(run: Run) -> None:
+    def corrupt(run: Run) -> None:
         digest = GENESIS
         for number, *row, _ in rows:
             row[4] = None if number == 5 else row[4]
             digest = audit_digest(digest, *row)
             run("UPDATE @audit SET reason = ?, digest = ? WHERE audit = ?", row[4], digest, number)
 
-    damage(desk, harm)
+    tamper(harness, corrupt)
 
 
 @pytest.mark.promise("audit-damage-found")
-def test_a_checkpoint_shows_what_the_chain_cannot(desk: Desk, audit: Audit) -> None:
-    write(desk, 4)
-    kept = [str(audit.checkpoint())]
-    write(desk, 4, first=5)
-    kept.append(str(audit.verify().checkpoint))
-    write(desk, 2, first=9)
-    assert audit.verify("\n".join(kept)).ok
-    damage(desk, lambda run: run("DELETE FROM @audit WHERE audit > 6"))
+def test_checkpoint_detects_truncation_that_the_hash_chain_cannot(harness: LedgerHarness, audit: Audit) -> None:
+    write_entries(harness, 4)
+    checkpoints = [str(audit.checkpoint())]
+    write_entries(harness, 4, first=5)
+    checkpoints.append(str(audit.verify().checkpoint))
+    write_entries(harness, 2, first=9)
+    assert audit.verify("\n".join(checkpoints)).ok
+    tamper(harness, lambda run: run("DELETE FROM @audit WHERE audit > 6"))
     assert audit.verify().ok, "a chain without its end is a chain"
-    (wrong,) = audit.verify("\n\n".join(kept)).wrong
-    assert (wrong.entry, wrong.how) == (7, TamperingKind.TRUNCATED)
-    assert mentions(wrong.message, "7 to 8", "missing", "end")
-    write(desk, 5, first=20)
-    (wrong,) = audit.verify("\n".join(reversed(kept))).wrong
-    assert (wrong.entry, wrong.how) == (5, TamperingKind.REWRITTEN), "and more were written since"
+    (problem,) = audit.verify("\n\n".join(checkpoints)).wrong
+    assert (problem.entry, problem.how) == (7, TamperingKind.TRUNCATED)
+    assert mentions(problem.message, "7 to 8", "missing", "end")
+    write_entries(harness, 5, first=20)
+    (problem,) = audit.verify("\n".join(reversed(checkpoints))).wrong
+    assert (problem.entry, problem.how) == (5, TamperingKind.REWRITTEN), "and more were written since"
 
 
 @pytest.mark.promise("audit-damage-found")
-def test_a_chain_that_was_written_anew_agrees_with_no_checkpoint(desk: Desk, audit: Audit) -> None:
-    write(desk, 4)
+def test_checkpoint_detects_a_rewritten_hash_chain(harness: LedgerHarness, audit: Audit) -> None:
+    write_entries(harness, 4)
     first = audit.checkpoint()
-    write(desk, 4, first=5)
+    write_entries(harness, 4, first=5)
     last = audit.checkpoint()
-    rewrite(desk)
+    rewrite(harness)
     assert audit.verify([first]).ok, "nothing up to there was changed"
-    (wrong,) = audit.verify([last, first]).wrong
-    assert (wrong.entry, wrong.how) == (5, TamperingKind.REWRITTEN)
+    (problem,) = audit.verify([last, first]).wrong
+    assert (problem.entry, problem.how) == (5, TamperingKind.REWRITTEN)
 
 
 @pytest.mark.promise("audit-damage-found")
-def test_a_checkpoint_tells_what_is_missing_where_the_rest_was_renumbered(desk: Desk, audit: Audit) -> None:
-    write(desk, 8)
-    kept = audit.checkpoint()
+def test_checkpoint_detects_a_removed_entry_after_renumbering(harness: LedgerHarness, audit: Audit) -> None:
+    write_entries(harness, 8)
+    saved_checkpoint = audit.checkpoint()
 
-    def harm(run: Run) -> None:
+    def corrupt(run: Run) -> None:
         run("DELETE FROM @audit WHERE audit = 3")
         run("UPDATE @audit SET audit = -audit + 1 WHERE audit > 3")
         run("UPDATE @audit SET audit = -audit WHERE audit < 0")
 
-    damage(desk, harm)
-    chain, checkpoint = audit.verify([kept]).wrong
+    tamper(harness, corrupt)
+    chain, checkpoint = audit.verify([saved_checkpoint]).wrong
     assert (chain.entry, chain.how) == (3, TamperingKind.EDITED)
     assert "edited or removed" in chain.message
     assert checkpoint.how is TamperingKind.REMOVED
     assert mentions(checkpoint.message, "entry 7", "1 fewer")
 
 
-def test_a_checkpoint_is_one_line_that_reads_back(desk: Desk, audit: Audit) -> None:
+def test_checkpoint_round_trips_as_one_line(harness: LedgerHarness, audit: Audit) -> None:
     empty = audit.checkpoint()
     assert str(empty) == f"redrive-audit-1 test 0 2027-01-15T08:00:00.000000Z {'00' * 32}"
-    write(desk, 3)
+    write_entries(harness, 3)
     assert audit.verify(str(empty)).ok
-    made = audit.checkpoint()
-    assert read_checkpoints(f"\n  {made} \r\n") == [made]
-    assert Checkpoint.parse(str(made).replace(" ", "\n")) == made, "as a mail breaks it"
+    checkpoint = audit.checkpoint()
+    assert read_checkpoints(f"\n  {checkpoint} \r\n") == [checkpoint]
+    assert Checkpoint.parse(str(checkpoint).replace(" ", "\n")) == checkpoint, "as a mail breaks it"
     with pytest.raises(EnvironmentMismatch, match=r"checkpoint .*'prod'.*ledger .*'test'"):
-        audit.verify(str(made).replace(" test ", " prod "))
-    for text in ("", "\n", "redrive-audit-2 test 0 x", str(made)[:-1], str(made).replace("2027-01", "2027-31")):
+        audit.verify(str(checkpoint).replace(" test ", " prod "))
+    for text in (
+        "",
+        "\n",
+        "redrive-audit-2 test 0 x",
+        str(checkpoint)[:-1],
+        str(checkpoint).replace("2027-01", "2027-31"),
+    ):
         with pytest.raises(InvalidInput, match="checkpoint"):
             audit.verify(text)
     with pytest.raises(InvalidInput, match=r"^line 2: "):
-        audit.verify(f"{made}\n{str(made)[:40]}")
+        audit.verify(f"{checkpoint}\n{str(checkpoint)[:40]}")

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 from tests.acceptance.cli_rig import ok
-from tests.acceptance.console_rig import HOUR, INVALID, SECOND, UNSURE, Night, night
-from tests.contract.reads_support import LEDGERS, place
-from tests.contract.redrive_support import sound
+from tests.acceptance.console_rig import HOUR, INVALID, SECOND, UNSURE, ConsoleRig, console_rig
+from tests.contract.reads_support import LEDGERS, ledger_location
+from tests.contract.redrive_support import assert_consistent
 
 from redrive import DestinationSettings, InvalidInput, Policy
 from redrive.api import Api
@@ -23,64 +23,64 @@ from redrive.recovery.resend import Resend
 
 URL = "https://example.com/hooks"
 BACKFILL = Resend(tenant="acme", destination="billing", backfill=True)
-sqlite_only = pytest.mark.parametrize("here", ["sqlite"], indirect=True)
+sqlite_only = pytest.mark.parametrize("scenario", ["sqlite"], indirect=True)
 
 
 @pytest.fixture(params=LEDGERS)
-def here(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Night]:
-    with night(place(request, tmp_path)) as ledger:
+def scenario(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ConsoleRig]:
+    with console_rig(ledger_location(request, tmp_path)) as ledger:
         yield ledger
-        sound(ledger.desk)
+        assert_consistent(ledger.desk)
 
 
-def add(here: Night, name: str, url: str = URL, tenant: str = "acme") -> None:
+def add_destination(scenario: ConsoleRig, name: str, url: str = URL, tenant: str = "acme") -> None:
     settings = DestinationSettings(url, policy=Policy(max_attempts=1))
-    here.ids[name] = here.app.destinations.add(name, settings, tenant=tenant).destination_id
+    scenario.ids[name] = scenario.app.destinations.add(name, settings, tenant=tenant).destination_id
 
 
-def move(here: Night, name: str, url: str) -> None:
-    here.desk.pass_time(SECOND)
-    settings = here.app.destinations.get(name, tenant="acme").settings
-    here.app.destinations.update(name, replace(settings, url=url), tenant="acme")
-    here.desk.pass_time(SECOND)
+def change_url(scenario: ConsoleRig, name: str, url: str) -> None:
+    scenario.desk.pass_time(SECOND)
+    settings = scenario.app.destinations.get(name, tenant="acme").settings
+    scenario.app.destinations.update(name, replace(settings, url=url), tenant="acme")
+    scenario.desk.pass_time(SECOND)
 
 
-def deliver(here: Night, count: int) -> None:
-    here.publish(count)
-    here.work()
+def deliver(scenario: ConsoleRig, count: int) -> None:
+    scenario.publish(count)
+    scenario.work()
 
 
-def preview(here: Night, selection: Resend = BACKFILL) -> tuple[int, Mapping[str, int]]:
-    survey = here.app.plans.preview(selection)
+def preview(scenario: ConsoleRig, selection: Resend = BACKFILL) -> tuple[int, Mapping[str, int]]:
+    survey = scenario.app.plans.preview(selection)
     return survey.selected, survey.left_out
 
 
-def remove_and_add_again(here: Night) -> None:
+def remove_and_add_again(scenario: ConsoleRig) -> None:
     """Leave three delivered events, two timeouts, one rejection, one cancelled event and one missed event."""
-    add(here, "billing")
-    deliver(here, 3)
+    add_destination(scenario, "billing")
+    deliver(scenario, 3)
     for count, outcome in ((2, UNSURE), (1, INVALID)):
-        here.publish(count)
-        here.work(outcome)
-    here.publish()
-    here.app.destinations.remove("billing", tenant="acme", reason="mistake")
-    here.publish()
-    add(here, "billing")
+        scenario.publish(count)
+        scenario.work(outcome)
+    scenario.publish()
+    scenario.app.destinations.remove("billing", tenant="acme", reason="mistake")
+    scenario.publish()
+    add_destination(scenario, "billing")
 
 
-def test_destination_that_was_added_again_gets_only_the_events_that_it_missed(here: Night) -> None:
-    remove_and_add_again(here)
-    assert preview(here) == (3, {"already_received": 3, "in_doubt": 2})
+def test_destination_that_was_added_again_gets_only_the_events_that_it_missed(scenario: ConsoleRig) -> None:
+    remove_and_add_again(scenario)
+    assert preview(scenario) == (3, {"already_received": 3, "in_doubt": 2})
     for selection, sent in (
         (BACKFILL, 3),
         (replace(BACKFILL, doubts_settled=True), 2),
         (replace(BACKFILL, include_received=True), 3),
     ):
-        plan = here.app.plans.create(selection, reason="added again", start=True)
-        assert here.app.plans.diff(plan.id).new == 0
-        here.release()
-        assert here.app.plans.show(plan.id).delivered == sent
-    assert preview(here) == (0, {"already_sent": 8})
+        plan = scenario.app.plans.create(selection, reason="added again", start=True)
+        assert scenario.app.plans.diff(plan.id).new == 0
+        scenario.release()
+        assert scenario.app.plans.show(plan.id).delivered == sent
+    assert preview(scenario) == (0, {"already_sent": 8})
 
 
 @sqlite_only
@@ -93,72 +93,72 @@ def test_destination_that_was_added_again_gets_only_the_events_that_it_missed(he
         ("https://example.org/hooks", 0),
     ],
 )
-def test_receiver_is_identified_by_its_url(here: Night, url: str, excluded: int) -> None:
-    add(here, "invoices")
-    deliver(here, 1)
-    add(here, "billing", url)
-    assert preview(here) == ((0, {"already_received": 1}) if excluded else (1, {}))
+def test_receiver_is_identified_by_its_url(scenario: ConsoleRig, url: str, excluded: int) -> None:
+    add_destination(scenario, "invoices")
+    deliver(scenario, 1)
+    add_destination(scenario, "billing", url)
+    assert preview(scenario) == ((0, {"already_received": 1}) if excluded else (1, {}))
 
 
-def test_other_tenants_deliveries_to_the_url_are_ignored(here: Night) -> None:
-    add(here, "billing", tenant="zoe")
+def test_other_tenants_deliveries_to_the_url_are_ignored(scenario: ConsoleRig) -> None:
+    add_destination(scenario, "billing", tenant="zoe")
     for tenant in ("acme", "zoe"):
-        here.app.publish("order.paid", {}, event_id="E-1", tenant=tenant)
-    here.work()
-    add(here, "billing")
-    assert preview(here) == (1, {})
+        scenario.app.publish("order.paid", {}, event_id="E-1", tenant=tenant)
+    scenario.work()
+    add_destination(scenario, "billing")
+    assert preview(scenario) == (1, {})
 
 
-def test_pending_delivery_to_the_url_counts_as_received(here: Night) -> None:
-    add(here, "invoices")
-    here.publish()
-    add(here, "billing")
-    assert preview(here) == (0, {"already_received": 1})
+def test_pending_delivery_to_the_url_counts_as_received(scenario: ConsoleRig) -> None:
+    add_destination(scenario, "invoices")
+    scenario.publish()
+    add_destination(scenario, "billing")
+    assert preview(scenario) == (0, {"already_received": 1})
 
 
-def test_corrected_delivery_counts_as_received(here: Night) -> None:
-    add(here, "invoices")
-    (rejected,) = here.publish()
-    here.work(INVALID)
-    here.app.dead_letters.correct(rejected, {"n": 2}, reason="wrong amount")
-    here.work()
-    add(here, "billing")
-    assert preview(here) == (0, {"already_received": 1})
+def test_corrected_delivery_counts_as_received(scenario: ConsoleRig) -> None:
+    add_destination(scenario, "invoices")
+    (rejected,) = scenario.publish()
+    scenario.work(INVALID)
+    scenario.app.dead_letters.correct(rejected, {"n": 2}, reason="wrong amount")
+    scenario.work()
+    add_destination(scenario, "billing")
+    assert preview(scenario) == (0, {"already_received": 1})
 
 
-def test_each_delivery_is_compared_with_the_url_of_its_time(here: Night) -> None:
-    add(here, "invoices")
-    deliver(here, 1)
-    move(here, "invoices", "https://example.org/hooks")
-    deliver(here, 2)
-    move(here, "invoices", URL)
-    deliver(here, 4)
-    add(here, "billing")
-    assert preview(here) == (2, {"already_received": 4, "in_doubt": 1})
-    move(here, "invoices", "https://example.org/hooks")
-    assert preview(here) == (2, {"in_doubt": 5})
+def test_each_delivery_is_compared_with_the_url_of_its_time(scenario: ConsoleRig) -> None:
+    add_destination(scenario, "invoices")
+    deliver(scenario, 1)
+    change_url(scenario, "invoices", "https://example.org/hooks")
+    deliver(scenario, 2)
+    change_url(scenario, "invoices", URL)
+    deliver(scenario, 4)
+    add_destination(scenario, "billing")
+    assert preview(scenario) == (2, {"already_received": 4, "in_doubt": 1})
+    change_url(scenario, "invoices", "https://example.org/hooks")
+    assert preview(scenario) == (2, {"in_doubt": 5})
 
 
-def test_concurrent_backfills_to_one_url_send_each_event_once(here: Night) -> None:
-    here.publish(3)
+def test_concurrent_backfills_to_one_url_send_each_event_once(scenario: ConsoleRig) -> None:
+    scenario.publish(3)
     for name in ("billing", "invoices"):
-        add(here, name)
+        add_destination(scenario, name)
     for name in ("billing", "invoices"):
-        here.app.plans.create(replace(BACKFILL, destination=name), reason="new", start=True)
-    here.release()
-    plans = here.app.plans.list()
+        scenario.app.plans.create(replace(BACKFILL, destination=name), reason="new", start=True)
+    scenario.release()
+    plans = scenario.app.plans.list()
     assert (sum(plan.delivered for plan in plans), sum(plan.skipped for plan in plans)) == (3, 3)
 
 
-def test_delivery_that_retention_deleted_counts_as_received(here: Night) -> None:
-    add(here, "invoices")
-    add(here, "broken", "https://example.org/hooks")  # its open dead letter keeps the payload
-    here.publish()
-    here.work({"broken": INVALID})
-    here.desk.pass_time(100 * 24 * HOUR)
-    assert here.app.operations.purge(RetentionRules.parse({"delivered": "30d"}), actor="ada").delivered == 1
-    add(here, "billing")
-    assert preview(here) == (0, {"already_received": 1})
+def test_delivery_that_retention_deleted_counts_as_received(scenario: ConsoleRig) -> None:
+    add_destination(scenario, "invoices")
+    add_destination(scenario, "broken", "https://example.org/hooks")  # its open dead letter keeps the payload
+    scenario.publish()
+    scenario.work({"broken": INVALID})
+    scenario.desk.pass_time(100 * 24 * HOUR)
+    assert scenario.app.operations.purge(RetentionRules.parse({"delivered": "30d"}), actor="ada").delivered == 1
+    add_destination(scenario, "billing")
+    assert preview(scenario) == (0, {"already_received": 1})
 
 
 @pytest.mark.parametrize("option", ["include_received", "doubts_settled"])
@@ -169,12 +169,12 @@ def test_overrides_require_a_backfill(option: str) -> None:
 
 
 @sqlite_only
-def test_client_cli_and_console_can_include_the_excluded_events(here: Night) -> None:
-    remove_and_add_again(here)
-    server = AsgiServer(Api(here.app), "127.0.0.1", 0, only=True)
-    token, browser = here.token("ada"), here.browser()
+def test_client_cli_and_console_can_include_the_excluded_events(scenario: ConsoleRig) -> None:
+    remove_and_add_again(scenario)
+    server = AsgiServer(Api(scenario.app), "127.0.0.1", 0, only=True)
+    token, browser = scenario.token("ada"), scenario.browser()
     command = ("resend", "--backfill", "--destination", "billing", "-o", "json")
-    query = {"destination": here.ids["billing"], "since": "1h", "backfill": "1"}
+    query = {"destination": scenario.ids["billing"], "since": "1h", "backfill": "1"}
     try:
         for fields, flags, include, selected in (
             ({}, (), "", 3),
@@ -192,5 +192,5 @@ def test_client_cli_and_console_can_include_the_excluded_events(here: Night) -> 
     action, inputs = re.findall(r'action="(/resends\?[^"]+)"(.*?)</form>', page, re.DOTALL)[0]
     form = dict(re.findall(r'name="([\w-]+)"[^>]* value="([^"]*)"', inputs)) | {"reason": "receiver lost its data"}
     assert browser.post(html.unescape(action), data=form).status_code == 200
-    here.release()
-    assert [plan.delivered for plan in here.app.plans.list()] == [8]
+    scenario.release()
+    assert [plan.delivered for plan in scenario.app.plans.list()] == [8]

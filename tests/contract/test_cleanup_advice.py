@@ -69,9 +69,9 @@ def test_suggest_finds_composite_keys_and_numeric_expiry_times(swept: Swept) -> 
     assert swept.findings(tokens=policy) == {}
     swept.do("CREATE TABLE legal_hold (record_type TEXT, record_id INTEGER)")
     assert "holds" not in suggested(swept, "token"), "an unclear hold table requires a decision"
-    with pytest.raises(NotFound) as refused:
+    with pytest.raises(NotFound) as raised:
         suggested(swept, "tokens")
-    assert "token" in str(refused.value.hint)
+    assert "token" in str(raised.value.hint)
 
 
 @pytest.mark.full_except("sqlite")
@@ -102,7 +102,7 @@ def test_the_printed_grants_are_enough_to_sweep(swept_postgres: Swept, options: 
     assert swept.findings(notes=policy) == {}
     url = f"{swept.url}{'&' if '?' in swept.url else '?'}options=-c%20role%3D{role}"
     with Redrive(swept.ledger, cleanup={"notes": {**policy, "database": url}}) as app:
-        while grants := [str(one.hint) for one in app.sweeps.check() if one.stops]:
+        while grants := [str(finding.hint) for finding in app.sweeps.check() if finding.stops]:
             assert not set(grants) & set(granted)
             swept.do(*grants)
             granted += grants

@@ -47,8 +47,8 @@ def test_a_childs_policy_may_have_an_expression_as_its_age(swept: Swept) -> None
 @pytest.mark.full_except("postgres")
 def test_an_invalid_age_expression_is_refused(swept: Swept) -> None:
     notes(swept, "body TEXT", "text")
-    for wrong in ('coalesce("missing", at)', "at) OR (at", "max(at)", "lower(body)"):
-        (problem,) = swept.findings(notes={**NOTES, "age": wrong})
-        assert wrong in problem
+    for invalid_age in ('coalesce("missing", at)', "at) OR (at", "max(at)", "lower(body)"):
+        (problem,) = swept.findings(notes={**NOTES, "age": invalid_age})
+        assert invalid_age in problem
     with pytest.raises(InvalidInput, match="parentheses"):
         swept.findings(notes={**NOTES, "age": "at + 1"})

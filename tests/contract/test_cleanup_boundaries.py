@@ -40,12 +40,12 @@ TYPES: list[tuple[str, str | None, timedelta, Callable[[datetime], Any]]] = [
 """A column type, its ``unit``, its resolution, and how an application stores a time in it."""
 
 
-def around(limit: datetime, resolution: timedelta) -> list[datetime]:
+def times_around(limit: datetime, resolution: timedelta) -> list[datetime]:
     """Return the last storable time at or before a limit, between its two neighbours."""
     return [limit - (limit - EPOCH) % resolution + steps * resolution for steps in (-1, 0, 1)]
 
 
-def removable(swept: Swept, policies: dict[str, Any], cutoffs: list[datetime]) -> dict[Any, set[int]]:
+def removable_keys(swept: Swept, policies: dict[str, Any], cutoffs: list[datetime]) -> dict[Any, set[int]]:
     """Return the keys that a batch of each policy would select at each cutoff."""
     keys = {}
     with swept.app(**policies) as app:
@@ -65,7 +65,7 @@ def test_a_row_expires_once_its_time_is_before_the_cutoff(swept: Swept, option: 
     policies, expected = {}, {}
     for number, (kind, unit, resolution, store) in enumerate(TYPES):
         name = f"note{number}"
-        times = sorted({time for limit in (EARLIEST, *CUTOFFS) for time in around(limit, resolution)})
+        times = sorted({time for limit in (EARLIEST, *CUTOFFS) for time in times_around(limit, resolution)})
         table(swept, name, f"{ID}, at {kind}", *enumerate(map(store, times)))
         policies[name] = {"table": name, "tenant": False, option: "at", "keep": "1d", "holds": False}
         policies[name] |= {"unit": unit} if unit else {}
@@ -73,7 +73,7 @@ def test_a_row_expires_once_its_time_is_before_the_cutoff(swept: Swept, option: 
         length = resolution if unit or kind == "DATE" else US
         for cutoff in CUTOFFS:
             expected[name, cutoff] = {key for key, time in enumerate(times) if EARLIEST <= time <= cutoff - length}
-    assert removable(swept, policies, CUTOFFS) == expected
+    assert removable_keys(swept, policies, CUTOFFS) == expected
 
 
 @pytest.mark.parametrize("option", ["column", "released"])
@@ -86,7 +86,7 @@ def test_a_hold_ends_at_a_real_time_in_the_past(swept: Swept, option: str) -> No
         recent = (
             [now - 1.5 * DAY, now + timedelta(hours=1) - DAY / 2] if kind == "DATE" else [now - SECOND, now + DAY / 24]
         )
-        values = [*map(store, (*around(EARLIEST, resolution), *recent)), None]
+        values = [*map(store, (*times_around(EARLIEST, resolution), *recent)), None]
         age = store(MIDNIGHT - DAY) if unit else OLD
         rows = ((key, age, value) for key, value in enumerate(values))
         table(swept, name, f"{ID}, at {kind if unit else 'TIMESTAMP'}, until {kind}", *rows)
@@ -96,7 +96,7 @@ def test_a_hold_ends_at_a_real_time_in_the_past(swept: Swept, option: str) -> No
         # NULL or a placeholder time sets no hold on a row, and releases no hold in a table.
         unset = set() if option == "released" else {5} if unit else {0, 5}
         expected[name, MIDNIGHT] = {1, 2, 3} | unset
-    assert removable(swept, policies, [MIDNIGHT]) == expected
+    assert removable_keys(swept, policies, [MIDNIGHT]) == expected
 
 
 FLAGS = [
@@ -121,4 +121,4 @@ def test_flags_and_small_numbers_hold_the_same_rows(swept: Swept) -> None:
         )
         policies[name] = {**UNTENANTED, "table": name, "unit": "s", "holds": holds}
         expected[name, MIDNIGHT] = unheld
-    assert removable(swept, policies, [MIDNIGHT]) == expected
+    assert removable_keys(swept, policies, [MIDNIGHT]) == expected

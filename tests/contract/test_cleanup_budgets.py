@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 import sqlalchemy as sa
-from tests.acceptance.engine_support import until, working
+from tests.acceptance.engine_support import running_worker, until
 from tests.contract.swept_support import POLICY, Swept
 from tests.contract.test_cleanup_rejections import add_notes, reject
 
@@ -121,7 +121,7 @@ def test_the_forecast_accounts_for_the_rate(swept: Swept) -> None:
     swept.sweep(notes={**NOTES, "partition": 20})
 
     async def forecast(app: Redrive) -> Any:
-        async with working(app):
+        async with running_worker(app):
             await until(lambda: app.sweeps.forecast("notes").slots > 0)
             return app.sweeps.forecast("notes")
 

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.promise("sweep-keeps-what-is-held")
 TOKENS = {**UNTENANTED, "table": "token", "where": "revoked", "holds": FLAG}
 
 
-def tokens(swept: Swept, action: str = CASCADE) -> None:
+def create_tokens(swept: Swept, action: str = CASCADE) -> None:
     """Give each of six expired notes a token. Only that of note 1 is selected and unexpired; that of 6 is held."""
     notes(swept, "body TEXT", *[None] * 6)
     states = (ago(1), True), (ago(1), False), (None, True), ("1970-01-01", True), (OLD, True), (OLD, False)
@@ -28,7 +28,7 @@ def tokens(swept: Swept, action: str = CASCADE) -> None:
 )
 @pytest.mark.full_except("postgres-action0-kept0", "sqlite-action1-kept1")
 def test_only_an_unexpired_child_of_a_deleting_policy_blocks(swept: Swept, action: Any, kept: list[int]) -> None:
-    tokens(swept)
+    create_tokens(swept)
     sweep(swept, NOTES, tokens={**TOKENS, **action})
     assert (swept.notes(), swept.notes("token")) == (kept, kept)
 
@@ -36,7 +36,7 @@ def test_only_an_unexpired_child_of_a_deleting_policy_blocks(swept: Swept, actio
 @pytest.mark.parametrize("declared", [False, True])
 @pytest.mark.full_except("sqlite-False")
 def test_delete_unexpired_deletes_children_unless_they_are_held(swept: Swept, declared: bool) -> None:
-    tokens(swept, "" if declared else CASCADE)
+    create_tokens(swept, "" if declared else CASCADE)
     policy = {**NOTES, "children": [{"table": "token", "column": "note"}] if declared else []}
     (problem,) = swept.findings(notes={**policy, "delete_unexpired": ["tokens"]})
     assert "tokens" in problem
@@ -56,15 +56,15 @@ def test_delete_unexpired_deletes_children_unless_they_are_held(swept: Swept, de
 def test_a_post_is_deleted_with_its_boosts_unless_one_is_held(swept: Swept, action: str) -> None:
     posts = [(number, "acme", OLD, None) for number in (1, 2, 3, 4, 5)]
     boosts = [(10 + number, "zoe", ago(1), number) for number in (1, 2, 3, 4, 5)]
-    others = [(21, "acme", OLD, 1), (25, "zoe", ago(1), 15), (30, "acme", OLD, 30), (34, "acme", OLD, 4)]
+    extra_boosts = [(21, "acme", OLD, 1), (25, "zoe", ago(1), 15), (30, "acme", OLD, 30), (34, "acme", OLD, 4)]
     columns = f"{ID}, tenant TEXT, at TIMESTAMP, boost_of INTEGER REFERENCES note ON DELETE {action}"
-    table(swept, "note", columns, *posts, *boosts, *others, indexes=("tenant, at", "boost_of"))
+    table(swept, "note", columns, *posts, *boosts, *extra_boosts, indexes=("tenant, at", "boost_of"))
     table(swept, "hold", "note INTEGER", (13,), indexes=("note",))
     holds = [{"where": "note.id IN (4, 12)"}, {"table": "hold", "object": "note"}]
     with swept.app(notes={**NOTES, "holds": holds, "children": [{"table": "note", "column": "boost_of"}]}) as app:
         assert [(count.table, count.affected) for count in app.sweeps.impact("notes").tables] == [("note", 4)]
-        name = app.sweeps.run("notes").id
+        sweep_id = app.sweeps.run("notes").id
         app.run(burst=True)
-        view = app.sweeps.show(name)
+        view = app.sweeps.show(sweep_id)
     assert swept.notes() == [2, 3, 4, 5, 12, 13, 14, 15, 25, 34]
     assert (view.deleted + view.children, view.held, view.open) == (4, 4, 0)

@@ -32,7 +32,7 @@ class Crash(BaseException):
     """Stands for the death of the process."""
 
 
-def archived(app: Redrive, sweep: str) -> set[tuple[str, int]]:
+def archived_rows(app: Redrive, sweep: str) -> set[tuple[str, int]]:
     return {(row["table"], row["row"]["id"]) for row in app.sweeps.export(sweep)}
 
 
@@ -75,7 +75,7 @@ def test_a_worker_erases_the_archive_even_after_the_policy_drops_the_option(swep
 
 @pytest.mark.promise("sweep-archive-holds")
 @pytest.mark.full_except("sqlite")
-def test_holds_placed_since_keep_whole_records_until_their_release(swept: Swept) -> None:
+def test_holds_placed_after_archiving_keep_whole_records_until_released(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1, 2, 3, 4)
     add_notes(swept, 5, tenant="zenith")
@@ -99,7 +99,7 @@ def test_holds_placed_since_keep_whole_records_until_their_release(swept: Swept)
         )
         end_undo_period(swept)
         upkeep(app)
-        assert archived(app, sweep) == {row for n in (1, 2, 3, 5) for row in (("note", n), ("line", 10 * n))}
+        assert archived_rows(app, sweep) == {row for n in (1, 2, 3, 5) for row in (("note", n), ("line", 10 * n))}
         assert app.sweeps.show(sweep).archive.held == 4
         swept.do("DELETE FROM hold", "DELETE FROM customer_hold")
         end_undo_period(swept)
@@ -130,7 +130,7 @@ def test_nothing_is_erased_while_holds_cannot_be_read(swept: Swept, caplog: pyte
         swept.do("ALTER TABLE hold RENAME TO moved")
         end_undo_period(swept)
         upkeep(app)
-        assert archived(app, sweep) == {("note", 1)}
+        assert archived_rows(app, sweep) == {("note", 1)}
     assert [record.levelname for record in caplog.records if record.name == "redrive.cleanup"] == ["WARNING"]
 
 
@@ -139,7 +139,7 @@ def test_an_uncommitted_hold_wins_the_race_with_erasure(swept_postgres: Swept) -
     swept = swept_postgres
     swept.make()
     add_notes(swept, 1, 2)
-    waiting = sa.text(
+    blocked_count_query = sa.text(
         "SELECT count(*) FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))"
     )
     with swept.app(notes=ARCHIVED) as app, ThreadPoolExecutor(1) as pool:
@@ -148,12 +148,12 @@ def test_an_uncommitted_hold_wins_the_race_with_erasure(swept_postgres: Swept) -
         with swept.engine.begin() as db:
             db.exec_driver_sql("INSERT INTO hold VALUES (1, 'acme', 1, NULL)")
             erasing = pool.submit(upkeep, app)
-            while not erasing.done() and not db.scalar(waiting):
+            while not erasing.done() and not db.scalar(blocked_count_query):
                 threading.Event().wait(0.01)
         erasing.result()
         end_undo_period(swept)  # the first attempt may have reached its lock timeout
         upkeep(app)
-        assert archived(app, sweep) == {("note", 1)}
+        assert archived_rows(app, sweep) == {("note", 1)}
 
 
 @pytest.mark.promise("sweep-after-delete")
@@ -217,7 +217,7 @@ def test_jobs_that_cannot_be_enqueued_stay_in_the_outbox(swept: Swept) -> None:
         app.run(burst=True)
         assert (sorted(job[1] for job in jobs), app.sweeps.show(sweep).archive.pending_jobs) == ([2, 3], 1)
     misspelt = {"after_delete": {"handler": "remove-files", "columns": ["pth"]}}
-    assert ["pth" in what for what in swept.findings(notes=PLAIN | misspelt)] == [True]
+    assert ["pth" in message for message in swept.findings(notes=PLAIN | misspelt)] == [True]
 
 
 @pytest.mark.full_except("postgres")
@@ -241,7 +241,7 @@ def test_a_hold_on_an_owner_keeps_the_archived_rows_that_it_owned(swept: Swept) 
         )
         end_undo_period(swept)
         upkeep(app)
-        assert archived(app, sweep) == {("note", 1), ("note", 2), ("note", 3)}
+        assert archived_rows(app, sweep) == {("note", 1), ("note", 2), ("note", 3)}
 
 
 @pytest.mark.parametrize("archive", [{}, {"archive": "30d"}], ids=["immediate", "archived"])

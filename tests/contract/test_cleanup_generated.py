@@ -23,10 +23,10 @@ MAX_OTHER_POLICIES = 2
 def test_a_sweep_deletes_every_eligible_row_and_no_other(swept: Swept, seed: int) -> None:
     scenario = Scenario(seed)
     scenario.create(swept.engine)
-    order = Random(seed)
-    others = [name for name in scenario.models if name != "swept"]
-    names = ["swept", *order.sample(others, min(MAX_OTHER_POLICIES, len(others)))]
-    order.shuffle(names)
+    rng = Random(seed)
+    other_policies = [name for name in scenario.models if name != "swept"]
+    names = ["swept", *rng.sample(other_policies, min(MAX_OTHER_POLICIES, len(other_policies)))]
+    rng.shuffle(names)
     with swept.app(**scenario.policies) as app:
         for name in names:
             sweep_to_completion(swept, app, scenario, name)

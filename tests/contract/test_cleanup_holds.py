@@ -12,7 +12,7 @@ from redrive.errors import ConfigError
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("postgres")
-def test_a_case_is_over_only_once_it_says_so(swept: Swept) -> None:
+def test_hold_is_released_only_by_a_true_flag_or_a_past_time(swept: Swept) -> None:
     cases = [
         ("BOOLEAN DEFAULT false NOT NULL", "false", True),
         ("BOOLEAN", "NULL", True),
@@ -38,20 +38,20 @@ def test_a_case_is_over_only_once_it_says_so(swept: Swept) -> None:
         )
         policies[note] = {**POLICY, "table": note, "holds": {**HOLDS, "table": hold}}
     swept.sweep(**policies)
-    found = {f"{released} {value}": swept.notes(f"note{n}") for n, (released, value, _) in enumerate(cases)}
-    assert found == {f"{released} {value}": [1] if holds else [] for released, value, holds in cases}
+    remaining = {f"{released} {value}": swept.notes(f"note{n}") for n, (released, value, _) in enumerate(cases)}
+    assert remaining == {f"{released} {value}": [1] if holds else [] for released, value, holds in cases}
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.parametrize(
-    ("unit", "old", "to_come"),
+    ("unit", "old", "future"),
     [
         ("s", 1_600_000_000, 32_503_680_000),
         ("ms", 1_600_000_000_000, 1_900_000_000),  # which counts in seconds, by a mistake: no millisecond of 1970
     ],
 )
 @pytest.mark.full_except("postgres-s-1600000000-32503680000")
-def test_where_ages_are_numbers_releases_are_too(swept: Swept, unit: str, old: int, to_come: int) -> None:
+def test_numeric_release_times_use_the_unit_of_the_age_column(swept: Swept, unit: str, old: int, future: int) -> None:
     swept.make("BIGINT")
     swept.do(
         "DROP INDEX note_age",
@@ -59,23 +59,23 @@ def test_where_ages_are_numbers_releases_are_too(swept: Swept, unit: str, old: i
         f"ALTER TABLE note ADD COLUMN at BIGINT DEFAULT {old} NOT NULL",
         "CREATE INDEX note_age ON note (tenant, at, id)",
         "INSERT INTO note (id, tenant) VALUES (1, 'acme'), (2, 'acme'), (3, 'acme')",
-        f"INSERT INTO hold VALUES (1, 'acme', 1, 0), (2, 'acme', 2, {to_come}), (3, 'acme', 3, {old})",
+        f"INSERT INTO hold VALUES (1, 'acme', 1, 0), (2, 'acme', 2, {future}), (3, 'acme', 3, {old})",
     )
     swept.sweep(notes={**POLICY, "unit": unit, "holds": HOLDS})
     assert swept.notes() == [1, 2]
 
 
 @pytest.mark.promise("sweep-fails-closed")
-def test_policies_of_one_table_cannot_find_its_holds_by_two_tenants(swept: Swept) -> None:
+def test_policies_on_one_table_cannot_match_holds_by_different_tenant_columns(swept: Swept) -> None:
     swept.make()
     swept.do(
         "ALTER TABLE note ADD COLUMN client TEXT",
         "INSERT INTO note (id, tenant, at, client) VALUES (1, 'acme', '2020-01-01', 'zoe')",
         "INSERT INTO hold VALUES (1, 'zoe', 1, NULL)",
     )
-    of_clients = {**POLICY, "tenant": "client", "holds": HOLDS}
+    client_policy = {**POLICY, "tenant": "client", "holds": HOLDS}
     with (
-        swept.app(notes={**POLICY, "holds": False}, clients=of_clients) as app,
+        swept.app(notes={**POLICY, "holds": False}, clients=client_policy) as app,
         pytest.raises(ConfigError, match=r"only one .*tenant"),
     ):
         app.sweeps.run("notes")
@@ -84,12 +84,12 @@ def test_policies_of_one_table_cannot_find_its_holds_by_two_tenants(swept: Swept
 
 @pytest.mark.promise("sweep-fails-closed", "retention-check")
 @pytest.mark.full_except("postgres")
-def test_a_hold_that_would_not_keep_its_row_is_found_by_placing_one(swept: Swept) -> None:
+def test_check_detects_an_ineffective_hold_by_placing_a_trial_hold(swept: Swept) -> None:
     swept.make("TIMESTAMP DEFAULT CURRENT_TIMESTAMP")  # it closes each new case
     swept.do("INSERT INTO note VALUES (1, 'acme', '2020-01-01')")
     with swept.app(notes={**POLICY, "holds": HOLDS}) as app:
-        (found,) = [one for one in app.sweeps.check() if one.stops]
-        assert "not protect" in found.what
+        (blocker,) = [finding for finding in app.sweeps.check() if finding.stops]
+        assert "not protect" in blocker.what
         with pytest.raises(ConfigError, match="not protect"):
             app.sweeps.run("notes")
     assert swept.count("hold") == 0, "it is taken back"
@@ -97,7 +97,7 @@ def test_a_hold_that_would_not_keep_its_row_is_found_by_placing_one(swept: Swept
 
 @pytest.mark.promise("retention-check")
 @pytest.mark.full_except("postgres")
-def test_a_hold_on_trial_has_what_every_case_must_have(swept: Swept) -> None:
+def test_trial_hold_fills_required_columns_from_an_existing_hold(swept: Swept) -> None:
     swept.make()
     swept.do(
         "ALTER TABLE hold ADD COLUMN court INTEGER NOT NULL DEFAULT 0",
@@ -110,8 +110,8 @@ def test_a_hold_on_trial_has_what_every_case_must_have(swept: Swept) -> None:
         "INSERT INTO note VALUES (1, 'acme', '2020-01-01'), (2, 'acme', '2020-01-01')",
     )
     with swept.app(notes={**POLICY, "holds": HOLDS}) as app:
-        (found,) = app.sweeps.check()
-        assert (found.stops, "trial hold" in found.what) == (False, True)
+        (finding,) = app.sweeps.check()
+        assert (finding.stops, "trial hold" in finding.what) == (False, True)
         swept.do(
             "INSERT INTO legal_case VALUES (7)", "INSERT INTO hold VALUES (1, 'acme', 1, 'x', '2020-01-01', 7, NULL)"
         )
@@ -124,12 +124,12 @@ def test_a_text_column_is_refused_as_released(swept_postgres: Swept) -> None:
     swept.make()
     swept.do("ALTER TABLE hold ALTER released TYPE text")
     with swept.app(notes={**POLICY, "holds": HOLDS}) as app:
-        (found,) = app.sweeps.check()
-        assert mentions(found.what, "hold.released cannot", "TEXT")
+        (finding,) = app.sweeps.check()
+        assert mentions(finding.what, "hold.released cannot", "TEXT")
 
 
 @pytest.mark.promise("sweep-fails-closed")
-def test_nothing_goes_where_row_level_security_hides_holds(swept_postgres: Swept) -> None:
+def test_nothing_is_deleted_when_row_level_security_hides_holds(swept_postgres: Swept) -> None:
     swept = swept_postgres
     swept.make()
     swept.do(
@@ -148,13 +148,13 @@ def test_nothing_goes_where_row_level_security_hides_holds(swept_postgres: Swept
     with Redrive(swept.ledger, cleanup={"notes": {**policy, "database": url}}) as app:
         app.run(burst=True)
         assert swept.notes() == [1, 2]
-        (found,) = [one for one in app.sweeps.check() if one.stops]
-        assert "row-level security" in found.what
+        (blocker,) = [finding for finding in app.sweeps.check() if finding.stops]
+        assert "row-level security" in blocker.what
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("postgres")
-def test_a_case_holds_also_where_its_columns_spell_names_in_another_way(swept: Swept) -> None:
+def test_holds_match_case_insensitive_keys_and_tenants(swept: Swept) -> None:
     kind = "TEXT COLLATE NOCASE" if swept.engine.name == "sqlite" else "CITEXT"
     if kind == "CITEXT":
         swept.do("CREATE EXTENSION citext")
@@ -190,7 +190,7 @@ def test_tables_and_columns_may_have_capitals(swept: Swept) -> None:
 
 
 @pytest.mark.promise("retention-check")
-def test_holds_are_where_they_are_written(swept: Swept) -> None:
+def test_a_view_is_refused_as_a_hold_table(swept: Swept) -> None:
     swept.make()
     swept.do("CREATE VIEW open_hold AS SELECT * FROM hold")
     with pytest.raises(ConfigError, match="open_hold is a view"):
@@ -198,29 +198,29 @@ def test_holds_are_where_they_are_written(swept: Swept) -> None:
 
 
 @pytest.mark.promise("sweep-fails-closed")
-def test_tenants_that_only_a_collation_takes_for_one_are_refused(swept_postgres: Swept) -> None:
+def test_nondeterministic_collations_and_mismatched_key_types_are_refused(swept_postgres: Swept) -> None:
     swept_postgres.make()
     swept_postgres.do(
         "CREATE COLLATION loose (provider = icu, locale = 'und-u-ks-level1', deterministic = false)",
         "ALTER TABLE hold ALTER tenant TYPE text COLLATE loose",
     )
-    (found,) = swept_postgres.findings(notes={**POLICY, "holds": HOLDS})
-    assert mentions(found, "hold.tenant cannot", "collation")
+    (error,) = swept_postgres.findings(notes={**POLICY, "holds": HOLDS})
+    assert mentions(error, "hold.tenant cannot", "collation")
     swept_postgres.do("CREATE EXTENSION citext", "ALTER TABLE note ALTER id TYPE citext")
-    (found,) = swept_postgres.findings(notes={**POLICY, "holds": HOLDS})
-    assert found.startswith("hold.note and note.id")
+    (error,) = swept_postgres.findings(notes={**POLICY, "holds": HOLDS})
+    assert error.startswith("hold.note and note.id")
 
 
 @pytest.mark.promise("retention-check")
 @pytest.mark.full
-def test_policies_may_name_the_tenants_of_one_table_of_holds_differently(swept: Swept) -> None:
+def test_policies_may_share_a_hold_table_with_and_without_its_tenant_column(swept: Swept) -> None:
     swept.make()
     swept.do(
         "INSERT INTO note VALUES (1, 'acme', '2020-01-01'), (2, 'acme', '2020-01-01')",
         "INSERT INTO hold VALUES (1, 'acme', 1, NULL)",
     )
-    everybodys = {name: column for name, column in HOLDS.items() if name != "tenant"}
-    policies = {"one": {**POLICY, "holds": HOLDS}, "two": {**POLICY, "holds": everybodys}}
+    untenanted_holds = {name: column for name, column in HOLDS.items() if name != "tenant"}
+    policies = {"one": {**POLICY, "holds": HOLDS}, "two": {**POLICY, "holds": untenanted_holds}}
     assert swept.findings(**policies) == {}
     swept.sweep(**policies)
     assert swept.notes() == [1]
@@ -228,7 +228,7 @@ def test_policies_may_name_the_tenants_of_one_table_of_holds_differently(swept: 
 
 @pytest.mark.promise("retention-check")
 @pytest.mark.full_except("sqlite")
-def test_cases_that_hold_nothing_that_they_name_are_found(swept: Swept) -> None:
+def test_check_reports_open_holds_that_match_no_row(swept: Swept) -> None:
     swept.make(released=swept.time)
     swept.do("INSERT INTO note VALUES (1, '17', '2020-01-01')", "INSERT INTO hold VALUES (1, 'acme', 1, NULL)")
     (hint,) = swept.findings(notes={**POLICY, "holds": HOLDS}).values()
@@ -237,14 +237,14 @@ def test_cases_that_hold_nothing_that_they_name_are_found(swept: Swept) -> None:
     assert swept.findings(notes={**POLICY, "holds": HOLDS}) == {}
     swept.do("UPDATE hold SET note = 170001")  # the number that people know the note by
     with swept.app(notes={**POLICY, "holds": HOLDS}) as app:
-        assert [(one.stops, "no open hold" in one.what) for one in app.sweeps.check()] == [(False, True)]
+        assert [(finding.stops, "no open hold" in finding.what) for finding in app.sweeps.check()] == [(False, True)]
     swept.do("UPDATE hold SET released = '2020-01-01'")
     with swept.app(notes={**POLICY, "holds": HOLDS}) as app:
-        assert [one.what for one in app.sweeps.check() if "case" in one.what] == []
+        assert [finding.what for finding in app.sweeps.check() if "case" in finding.what] == []
 
 
 @pytest.mark.promise("retention-check")
-def test_a_hold_that_a_trigger_does_away_with_is_told(swept: Swept) -> None:
+def test_check_reports_a_trigger_that_discards_the_trial_hold(swept: Swept) -> None:
     swept.make()
     swept.do("INSERT INTO note VALUES (1, 'acme', '2020-01-01')")
     if swept.engine.name == "sqlite":
@@ -255,5 +255,5 @@ def test_a_hold_that_a_trigger_does_away_with_is_told(swept: Swept) -> None:
             "CREATE TRIGGER never BEFORE INSERT ON hold FOR EACH ROW EXECUTE FUNCTION never()",
         )
     with swept.app(notes={**POLICY, "holds": HOLDS}) as app:
-        found = [one.what for one in app.sweeps.check() if "trial" in one.what]
-    assert ["added no row" in what for what in found] == [True]
+        messages = [finding.what for finding in app.sweeps.check() if "trial" in finding.what]
+    assert ["added no row" in message for message in messages] == [True]

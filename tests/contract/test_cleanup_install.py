@@ -27,10 +27,10 @@ APPLICATION = (
 
 @pytest.fixture
 def swept(database: str, tmp_path: Path) -> Iterator[Swept]:
-    made = Swept.at(database, tmp_path)
-    made.do(*APPLICATION)
-    yield made
-    made.engine.dispose()
+    swept_database = Swept.at(database, tmp_path)
+    swept_database.do(*APPLICATION)
+    yield swept_database
+    swept_database.engine.dispose()
 
 
 def with_option(swept: Swept, name: str, value: str) -> str:
@@ -74,7 +74,7 @@ def test_an_existing_installation_stays_in_place(swept: Swept) -> None:
 def test_an_existing_installation_can_be_moved(swept: Swept) -> None:
     install_in_public(swept)
     install(swept)
-    swept.do("CREATE SCHEMA redrive_cleanup", *(f"ALTER TABLE {one} SET SCHEMA redrive_cleanup" for one in TABLES))
+    swept.do("CREATE SCHEMA redrive_cleanup", *(f"ALTER TABLE {table} SET SCHEMA redrive_cleanup" for table in TABLES))
     assert_holds_and_sweeps_work(swept)
     assert install(swept) == {"redrive_cleanup"}
 
@@ -113,7 +113,7 @@ def test_a_role_without_access_to_the_schema_is_told_what_to_grant(swept: Swept)
     with Redrive(swept.ledger, cleanup={"notes": {**POLICY, "database": with_option(swept, "role", ROLE)}}) as app:
         with pytest.raises(ConfigError, match="redrive_cleanup"):
             app.sweeps.install()
-        (grant,) = [one.hint for one in app.sweeps.check() if one.stops]
+        (grant,) = [finding.hint for finding in app.sweeps.check() if finding.stops]
         swept.do(str(grant))
         app.sweeps.run("notes")
         app.run(burst=True)

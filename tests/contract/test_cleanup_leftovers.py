@@ -51,12 +51,12 @@ def test_a_later_sweep_supersedes_those_that_await_confirmation(swept: Swept) ->
         "WITH RECURSIVE ids (id) AS (SELECT 1 UNION ALL SELECT id + 1 FROM ids WHERE id < 2000) "
         "INSERT INTO note SELECT ids.id, tenant, at FROM ids, note"
     )
-    clock, limited = Clock(), {**NOTES, "max_share": "10%"}
-    with swept.app(clock, notes=limited, others=limited) as app:
-        first, other = app.sweeps.run("notes").id, app.sweeps.run("others").id
+    clock, limited_policy = Clock(), {**NOTES, "max_share": "10%"}
+    with swept.app(clock, notes=limited_policy, others=limited_policy) as app:
+        first, other_sweep = app.sweeps.run("notes").id, app.sweeps.run("others").id
         clock.advance("1s")
         second = app.sweeps.run("notes").id
-        assert {view.id for view in app.sweeps.latest() if view.awaits_confirmation} == {second, other}
+        assert {view.id for view in app.sweeps.latest() if view.awaits_confirmation} == {second, other_sweep}
         assert mentions(app.sweeps.show(first).cancelled_why, "superseded", second)
         with pytest.raises(Conflict):
             app.sweeps.confirm(first, reason="too late")
@@ -71,18 +71,18 @@ def test_a_renamed_column_fails_the_schedule(tmp_path: Path, monkeypatch: pytest
     )
     shop.add("acme", 200, 3)
     settings = tomllib.loads((tmp_path / "redrive.toml").read_text())
-    declared = {name: settings[name] for name in ("cleanup", "schedules")}
+    app_options = {name: settings[name] for name in ("cleanup", "schedules")}
     ok("init")
     ok("retention", "install")
     ok(*(("schedule", "run", "yearly") if renamed == "before the sweep" else ("sweep", "run", "notes")), "--at", AT)
     ok("schedule", "list", "--fail")
     shop.do("ALTER TABLE note RENAME COLUMN created_at TO made_at")
-    with Redrive(shop.url, **declared) as app:
+    with Redrive(shop.url, **app_options) as app:
         app.run(burst=True)
-    listed = run("schedule", "list", "--fail")
+    listing = run("schedule", "list", "--fail")
     shop.engine.dispose()
-    assert listed.code == 5
-    assert ("retention check notes" if renamed == "before the sweep" else "created_at") in listed.out
+    assert listing.code == 5
+    assert ("retention check notes" if renamed == "before the sweep" else "created_at") in listing.out
 
 
 def test_finished_partitions_keep_no_keys(swept: Swept) -> None:

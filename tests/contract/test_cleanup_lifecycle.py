@@ -31,7 +31,7 @@ def application(swept: Swept, **policies: dict[str, Any]) -> Redrive:
     return app
 
 
-def definition(swept: Swept) -> list[str]:
+def dump_schema(swept: Swept) -> list[str]:
     if swept.engine.name == "sqlite":
         with swept.engine.connect() as db:
             return sorted(db.scalars(sa.text("SELECT coalesce(sql, name) FROM sqlite_master")))
@@ -50,29 +50,29 @@ def migrate(url: str, script: str) -> None:
 
 
 def is_guarded(swept: Swept) -> bool:
-    return any("redrive_hold_placed" in line for line in definition(swept))
+    return any("redrive_hold_placed" in line for line in dump_schema(swept))
 
 
 def test_printed_sql_equals_install_and_uninstall_restores_the_database(swept: Swept) -> None:
     swept.make()
     swept.do(ROWS, HOLD)
-    original = definition(swept)
+    original = dump_schema(swept)
     with application(swept, notes={**NOTES, "archive": "30d"}) as app:
         script = app.sweeps.install_sql()
-        assert definition(swept) == original
+        assert dump_schema(swept) == original
         app.sweeps.install()
-        installed = definition(swept)
+        installed = dump_schema(swept)
         assert app.sweeps.uninstall(reason="moving out")
-        assert definition(swept) == original
+        assert dump_schema(swept) == original
         assert not app.sweeps.uninstall()
 
         migrate(swept.url, script)
-        assert definition(swept) == installed
+        assert dump_schema(swept) == installed
         assert app.sweeps.install_sql() == ""
         assert swept.sweep(notes=NOTES) == {"acme": "done"}
         assert swept.notes() == [1]
         migrate(swept.url, app.sweeps.uninstall_sql())
-        assert definition(swept) == original
+        assert dump_schema(swept) == original
 
 
 def test_install_removes_a_guard_that_no_policy_needs(swept: Swept) -> None:
@@ -102,14 +102,14 @@ def test_another_applications_guard_stays_until_its_policy_is_forgotten(
 def test_uninstall_refuses_during_a_sweep_unless_forced(swept: Swept) -> None:
     swept.make()
     swept.do(ROWS)
-    original = definition(swept)
+    original = dump_schema(swept)
     with swept.app(notes=NOTES) as app:
         sweep = app.sweeps.run("notes").id
         with pytest.raises(Conflict, match=sweep):
             app.sweeps.uninstall()
         assert is_guarded(swept)
         app.sweeps.uninstall(force=True)
-    assert definition(swept) == original
+    assert dump_schema(swept) == original
     swept.do(HOLD)
 
 

@@ -75,7 +75,7 @@ def test_a_polymorphic_child_must_test_its_type(swept: Swept, column: str, kind:
 
 
 @pytest.mark.parametrize("target", ["customer (id)", "note (customer) ON DELETE SET NULL"])
-def test_a_hold_whose_foreign_key_is_not_to_the_key_needs_names(swept: Swept, target: str) -> None:
+def test_hold_referencing_a_non_key_column_needs_the_names_option(swept: Swept, target: str) -> None:
     swept.do("CREATE TABLE customer (id INTEGER PRIMARY KEY)", "INSERT INTO customer VALUES (1)")
     make_notes(swept, "customer INTEGER REFERENCES customer")
     swept.do(
@@ -176,7 +176,7 @@ def test_a_child_reached_by_several_paths_is_counted_once(swept: Swept) -> None:
     )
     children = [{"table": "link", "column": "a"}, {"table": "link", "column": "b", "where": "weight > 0"}]
     with swept.app(notes={**NOTES, "children": children}) as app:
-        assert [one.affected for one in app.sweeps.impact("notes").tables] == [4, 5]
+        assert [table.affected for table in app.sweeps.impact("notes").tables] == [4, 5]
 
 
 @pytest.mark.parametrize(

@@ -33,7 +33,7 @@ def ago(days: int) -> str:
 def table(swept: Swept, name: str, columns: str, *rows: tuple[Any, ...], indexes: tuple[str, ...] = ()) -> None:
     swept.do(
         f"CREATE TABLE {name} ({columns})",
-        *(f"CREATE INDEX {name}_{number} ON {name} ({one})" for number, one in enumerate(indexes)),
+        *(f"CREATE INDEX {name}_{number} ON {name} ({index_columns})" for number, index_columns in enumerate(indexes)),
         *(f"INSERT INTO {name} VALUES ({', '.join(map(repr, row)).replace('None', 'NULL')})" for row in rows),
     )
 
@@ -44,18 +44,21 @@ def notes(swept: Swept, columns: str, *values: Any) -> None:
     table(swept, "note", f"{ID}, tenant TEXT, at TIMESTAMP, {columns}", *rows, indexes=("tenant, at", "at"))
 
 
-def sweep(swept: Swept, policy: dict[str, Any], **others: dict[str, Any]) -> SweepSurvey:
+def sweep(swept: Swept, policy: dict[str, Any], **other_policies: dict[str, Any]) -> SweepSurvey:
     """Run one policy to completion, and return the survey taken beforehand."""
-    with swept.app(notes=policy, **others) as app:
+    with swept.app(notes=policy, **other_policies) as app:
         view, target = app.sweeps.run("notes"), app.cleanup_policies.target("notes")
         rows = target.rows(app.sweeps.policy("notes"))
         with target.reading() as db:
-            found = survey(db, rows, view.cutoff_at)
+            preview = survey(db, rows, view.cutoff_at)
         app.run(burst=True)
         view = app.sweeps.show(view.id)
         assert (view.open, app.sweeps.verify(view.id).problems) == (0, ())
-        assert (view.held, view.children) == (found.counts.held, sum(one.affected for one in found.tables[1:]))
-    return found
+        assert (view.held, view.children) == (
+            preview.counts.held,
+            sum(table_count.affected for table_count in preview.tables[1:]),
+        )
+    return preview
 
 
 @pytest.mark.parametrize(
@@ -75,9 +78,9 @@ def test_zero_value_times_never_expire(swept: Swept, kind: str, options: Any, ag
 @pytest.mark.full_except("sqlite")
 def test_where_selects_rows_and_is_validated(swept: Swept) -> None:
     notes(swept, "status TEXT", "closed :x", "open", None)
-    for wrong in ("state = 'closed'", "id = 1) OR (id > 1", "true; SELECT 1"):
-        (found,) = swept.findings(notes={**NOTES, "where": wrong})
-        assert wrong in found
+    for invalid_where in ("state = 'closed'", "id = 1) OR (id > 1", "true; SELECT 1"):
+        (error,) = swept.findings(notes={**NOTES, "where": invalid_where})
+        assert invalid_where in error
     sweep(swept, {**NOTES, "where": "id = 0 OR note.status LIKE 'c% :x' -- why?"})
     assert swept.notes() == [2, 3]
 
@@ -86,7 +89,7 @@ def test_where_selects_rows_and_is_validated(swept: Swept) -> None:
     ("kind", "values"), [("BOOLEAN", (True, False, None)), ("TIMESTAMP", (FUTURE, OLD, None, "0001-01-01"))]
 )
 @pytest.mark.full_except("postgres-BOOLEAN-values0")
-def test_a_hold_on_the_row(swept: Swept, kind: str, values: Any) -> None:
+def test_hold_column_protects_its_row(swept: Swept, kind: str, values: Any) -> None:
     notes(swept, f"held {kind}", *values)
     (count,) = sweep(swept, {**NOTES, "holds": FLAG}).holds
     assert (swept.notes(), count.open, count.protected) == ([1], 1, 1)
@@ -108,7 +111,7 @@ def test_several_hold_sources(swept: Swept) -> None:
         {"table": "frozen", "tenant": "org"},
         FLAG,
     ]
-    assert [one.protected for one in sweep(swept, {**NOTES, "holds": holds}).holds] == [2, 1, 1, 1]
+    assert [hold_count.protected for hold_count in sweep(swept, {**NOTES, "holds": holds}).holds] == [2, 1, 1, 1]
     assert swept.notes() == [1, 2, 4, 5, 7]
 
 
@@ -116,7 +119,7 @@ def test_several_hold_sources(swept: Swept) -> None:
 @pytest.mark.full_except("postgres-CHAR(32)")
 def test_uuids_are_compared_by_value(swept: Swept, kind: str) -> None:
     dashed = [f"7d444840-9dc0-11d1-b245-5ffdce74fad{n}" for n in range(3)]
-    bare = [one.replace("-", "") for one in dashed]
+    bare = [dashed_uuid.replace("-", "") for dashed_uuid in dashed]
     rows = ((key, bare[0], OLD) for key in bare)
     table(swept, "note", f"id {kind} PRIMARY KEY, tenant {kind}, at TIMESTAMP", *rows, indexes=("tenant, at",))
     holds = (dashed[0], dashed[0], None), (f"{{{dashed[1].upper()}}}", dashed[0], None)
@@ -131,8 +134,8 @@ def test_a_polymorphic_child_needs_a_condition(swept: Swept) -> None:
     rows = (1, "Note", "1", False), (2, "User", "1", True), (3, "Note", "2", True)
     table(swept, "file", f"{ID}, record_type TEXT, record_id TEXT, held BOOLEAN", *rows, indexes=("record_id",))
     child = {"table": "file", "column": "record_id", "holds": FLAG}
-    (found,) = swept.findings(notes={**NOTES, "children": [child]})
-    assert "record_type" in found
+    (error,) = swept.findings(notes={**NOTES, "children": [child]})
+    assert "record_type" in error
     sweep(swept, {**NOTES, "children": [{**child, "where": "record_type = 'Note'"}]})
     assert (swept.notes(), swept.notes("file")) == ([2], [2, 3])
 
@@ -160,8 +163,8 @@ def test_a_hold_twelve_cascades_down_protects_the_root(swept: Swept) -> None:
     leaves = {**NOTES, "table": "level11", "tenant": {"via": ["up"] * 12, "column": "tenant"}, "holds": holds}
     with swept.app(notes=NOTES, leaves=leaves) as app:
         app.sweeps.run("notes", datetime.now(UTC) - timedelta(hours=1))
-    with swept.app(notes=NOTES) as unaware:
-        unaware.run(burst=True)
+    with swept.app(notes=NOTES) as unaware_app:
+        unaware_app.run(burst=True)
     assert swept.notes() == [1, 2]
     sweep(swept, UNTENANTED, leaves=leaves)
     assert (swept.notes(), swept.notes("level11")) == ([1], [1])
@@ -244,7 +247,7 @@ def test_holds_declared_on_a_view_stop_sweeps_of_its_table(swept: Swept) -> None
     notes(swept, "held BOOLEAN", True)
     swept.do("CREATE VIEW memo AS SELECT * FROM note")
     with swept.app(notes=NOTES, memos={**NOTES, "table": "memo", "holds": FLAG}) as app:
-        assert ["memo" in one.what for one in app.sweeps.check("notes") if one.stops] == [True]
+        assert ["memo" in finding.what for finding in app.sweeps.check("notes") if finding.stops] == [True]
 
 
 @pytest.mark.parametrize(("swept_as", "held_as"), [("note", "note_old"), ("note_old", "note")])
@@ -259,8 +262,8 @@ def test_holds_apply_across_a_table_and_its_partitions(swept_postgres: Swept, sw
         f"INSERT INTO note VALUES (1, '{OLD}'), (2, '{OLD}'), (2, '{FUTURE}'), (3, '{OLD}')",
     )
     table(swept, "hold", "note INTEGER", (1,), indexes=("note",))
-    careful = {**UNTENANTED, "table": held_as, "holds": {"table": "hold", "object": "note"}}
-    sweep(swept, {**UNTENANTED, "table": swept_as}, careful=careful)
+    policy_with_holds = {**UNTENANTED, "table": held_as, "holds": {"table": "hold", "object": "note"}}
+    sweep(swept, {**UNTENANTED, "table": swept_as}, careful=policy_with_holds)
     assert swept.notes() == [1, 2]
 
 
@@ -294,16 +297,16 @@ def test_a_batch_waits_for_an_uncommitted_change_and_obeys_it(swept_postgres: Sw
             swept, "item", f"{ID}, line INTEGER REFERENCES line {CASCADE}, held BOOL", (1, 1, False), indexes=("line",)
         )
         table(swept, "invoice", "item INTEGER REFERENCES item", indexes=("item",))
-    waiting = sa.text(
+    blocked_count_query = sa.text(
         "SELECT count(*) FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY(pg_blocking_pids(pid))"
     )
     with swept.app(notes={**NOTES, **options}) as app:
-        name = app.sweeps.run("notes").id
+        sweep_id = app.sweeps.run("notes").id
         worker = threading.Thread(target=app.run, kwargs={"burst": True})
         with swept.engine.begin() as db:
             db.exec_driver_sql(change)
             worker.start()
-            until(lambda: db.scalar(waiting) or not worker.is_alive())
+            until(lambda: db.scalar(blocked_count_query) or not worker.is_alive())
         worker.join()
-        view = app.sweeps.show(name)
+        view = app.sweeps.show(sweep_id)
     assert (swept.notes(), view.partitions, view.open, view.children) == ([1], 1, 0, 0)

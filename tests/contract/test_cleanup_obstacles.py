@@ -21,7 +21,7 @@ def make_notes(swept: Swept, *statements: str) -> None:
     swept.do("INSERT INTO note VALUES (1, 'a', '2020-01-01'), (2, 'a', '2020-01-01')", *statements)
 
 
-def notes_about(swept: Swept, word: str, **options: Any) -> list[bool]:
+def blocking_flags(swept: Swept, word: str, **options: Any) -> list[bool]:
     """Return whether each finding that contains a word stops the sweep."""
     with swept.app(notes=NOTES | options) as app:
         return [finding.stops for finding in app.sweeps.check() if word in finding.what]
@@ -65,13 +65,13 @@ def test_a_published_table_needs_a_replica_identity(swept_postgres: Swept, actio
 def test_rules_that_prevent_the_deletion_are_refused(swept_postgres: Swept) -> None:
     swept = swept_postgres
     make_notes(swept, "CREATE RULE audit AS ON DELETE TO note DO ALSO INSERT INTO hold (id) VALUES (old.id)")
-    assert notes_about(swept, "rules") == [True]
+    assert blocking_flags(swept, "rules") == [True]
     swept.do(
         "DROP RULE audit ON note",
         "CREATE TABLE line (note INTEGER PRIMARY KEY REFERENCES note ON DELETE CASCADE)",
         "CREATE RULE keep_lines AS ON DELETE TO line DO INSTEAD NOTHING",
     )
-    assert notes_about(swept, "keep_lines") == [True]
+    assert blocking_flags(swept, "keep_lines") == [True]
 
 
 @pytest.mark.full_except("sqlite")
@@ -84,7 +84,7 @@ def test_a_trigger_that_can_reject_the_deletion_is_noted(swept: Swept) -> None:
             "CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'no'; END$$",
             "CREATE TRIGGER frozen BEFORE DELETE ON note FOR EACH ROW EXECUTE FUNCTION refuse()",
         )
-    assert notes_about(swept, "frozen") == [False]
+    assert blocking_flags(swept, "frozen") == [False]
 
 
 def test_constraints_that_a_reset_foreign_key_violates_are_found(swept: Swept) -> None:
@@ -94,9 +94,9 @@ def test_constraints_that_a_reset_foreign_key_violates_are_found(swept: Swept) -
         "CHECK (note IS NOT NULL OR url LIKE 'http%%'))",
         "INSERT INTO line VALUES (1, 'none')",
     )
-    assert notes_about(swept, "CHECK") == [True]
+    assert blocking_flags(swept, "CHECK") == [True]
     swept.do("INSERT INTO line VALUES (2, 'https://example.com')")
-    assert notes_about(swept, "CHECK") == [False]
+    assert blocking_flags(swept, "CHECK") == [False]
     swept.do(
         "DROP TABLE line",
         "CREATE UNIQUE INDEX note_tenant ON note (tenant, id)",
@@ -126,9 +126,9 @@ def test_constraints_that_anonymising_violates_are_refused(swept: Swept) -> None
         "ALTER TABLE note ADD handle TEXT",
         "CREATE UNIQUE INDEX note_handle ON note (tenant, handle)",
     )
-    assert notes_about(swept, "CHECK", anonymise={"mail": "deleted"}) == [True]
-    assert notes_about(swept, "unique", anonymise={"handle": "deleted"}) == [True]
-    assert notes_about(swept, "cannot be NULL", anonymise=["tenant"]) == [True]
+    assert blocking_flags(swept, "CHECK", anonymise={"mail": "deleted"}) == [True]
+    assert blocking_flags(swept, "unique", anonymise={"handle": "deleted"}) == [True]
+    assert blocking_flags(swept, "cannot be NULL", anonymise=["tenant"]) == [True]
     assert swept.findings(notes=NOTES | {"anonymise": {"mail": "x@example.com", "handle": None}}) == {}
 
 
@@ -141,7 +141,7 @@ def test_a_nullable_key_is_neither_suggested_nor_accepted(swept: Swept) -> None:
     )
     with Redrive(swept.ledger) as app:
         assert tomllib.loads(app.sweeps.suggest("note", database=swept.url))["cleanup"]["note"]["key"] == "id"
-    assert notes_about(swept, "note.code", key="code") == [True]
+    assert blocking_flags(swept, "note.code", key="code") == [True]
     assert swept.findings(notes=NOTES) == {}
 
 

@@ -23,7 +23,7 @@ HOLD_TABLE = {"table": "hold", "object": "ticket", "tenant": "tenant"}
 TICKETS = {**NOTES, "table": "ticket", "holds": [FLAG, HOLD_TABLE]}
 
 
-def tickets(swept: Swept) -> None:
+def create_tickets(swept: Swept) -> None:
     """Create unexpired tickets: 1 is held by its flag, 2 by the hold table, and 3 is not held."""
     rows = ((number, "acme", FUTURE, number == 1) for number in (1, 2, 3))
     table(swept, "ticket", f"{ID}, tenant TEXT, at TIMESTAMP, held BOOLEAN", *rows, indexes=("tenant, at",))
@@ -33,7 +33,7 @@ def tickets(swept: Swept) -> None:
 @pytest.mark.parametrize("action", ["NO ACTION", "RESTRICT", "CASCADE", "SET NULL"])
 @pytest.mark.full_except("sqlite-NO ACTION", "postgres-CASCADE")
 def test_holds_pass_through_every_foreign_key_that_is_not_reset(swept: Swept, action: str) -> None:
-    tickets(swept)
+    create_tickets(swept)
     notes(swept, f"ticket INTEGER REFERENCES ticket ON DELETE {action}", 1, 2, 3, None)
     counts = [(count.table, count.protected) for count in sweep(swept, NOTES, tickets=TICKETS).holds]
     assert (swept.notes(), counts) == (([], []) if action == "SET NULL" else ([1, 2], [("ticket", 1)] * 2))
@@ -41,7 +41,7 @@ def test_holds_pass_through_every_foreign_key_that_is_not_reset(swept: Swept, ac
 
 @pytest.mark.full_except("sqlite")
 def test_holds_pass_through_a_declared_child_and_a_table_without_a_policy(swept: Swept) -> None:
-    tickets(swept)
+    create_tickets(swept)
     rows = (1, 1, "Ticket"), (2, 2, "User"), (3, 2, "Ticket"), (4, 3, "Ticket")
     table(swept, "thread", f"{ID}, record_id INTEGER, record_type TEXT", *rows, indexes=("record_id",))
     notes(swept, "thread INTEGER REFERENCES thread", 1, 2, 3, 4)
@@ -61,7 +61,7 @@ def test_holds_pass_down_a_tree_to_any_depth(swept: Swept) -> None:
 
 @pytest.mark.full_except("sqlite")
 def test_owned_rows_are_not_anonymised(swept: Swept) -> None:
-    tickets(swept)
+    create_tickets(swept)
     notes(swept, "ticket INTEGER REFERENCES ticket", 1, 2, 3)
     counts = sweep(swept, {**NOTES, "anonymise": ["ticket"]}, tickets=TICKETS).counts
     assert (counts.free, counts.held) == (1, 2)
@@ -82,7 +82,7 @@ def test_anonymising_does_not_cascade_into_a_held_row(swept: Swept) -> None:
 @pytest.mark.parametrize("action", ["CASCADE", "SET NULL", "SET DEFAULT"])
 @pytest.mark.full_except("sqlite-SET NULL", "postgres-SET NULL", "sqlite-CASCADE")
 def test_a_deletion_that_would_reach_a_held_or_owned_row_is_skipped(swept: Swept, action: str) -> None:
-    tickets(swept)
+    create_tickets(swept)
     notes(swept, "body TEXT", *[None] * 4)
     columns = f"{ID}, note INTEGER REFERENCES note ON DELETE {action}, ticket INTEGER REFERENCES ticket, at TIMESTAMP"
     rows = (1, 1, 1, OLD), (2, 2, 2, OLD), (3, 3, 3, OLD), (4, 4, 3, OLD)
@@ -94,7 +94,7 @@ def test_a_deletion_that_would_reach_a_held_or_owned_row_is_skipped(swept: Swept
 
 @pytest.mark.full_except("sqlite")
 def test_not_owned_by_excludes_a_reference_from_the_next_sweep(swept: Swept) -> None:
-    tickets(swept)
+    create_tickets(swept)
     notes(swept, "ticket INTEGER REFERENCES ticket", 1, 2)
     with swept.app(notes=NOTES, tickets=TICKETS) as app:
         app.sweeps.run("notes", datetime.now(UTC) - timedelta(hours=1))
@@ -110,7 +110,7 @@ def test_not_owned_by_excludes_a_reference_from_the_next_sweep(swept: Swept) -> 
 
 @pytest.mark.full_except("sqlite")
 def test_a_cycle_of_cascades_above_a_hold_is_refused(swept: Swept) -> None:
-    tickets(swept)
+    create_tickets(swept)
     notes(swept, f"ticket INTEGER REFERENCES ticket {CASCADE}", 1, 3)
     swept.do(f"ALTER TABLE ticket ADD source INTEGER REFERENCES note {CASCADE}")
     swept.do("CREATE INDEX ticket_source ON ticket (source)", "CREATE INDEX note_ticket ON note (ticket)")
@@ -123,7 +123,7 @@ def test_a_cycle_of_cascades_above_a_hold_is_refused(swept: Swept) -> None:
 @pytest.mark.parametrize(("tenant", "guarded_by"), [("tenant", "tenant"), (False, None)])
 @pytest.mark.full_except("postgres-tenant-tenant")
 def test_an_inherited_hold_table_is_guarded_by_tenant_if_possible(swept: Swept, tenant: Any, guarded_by: Any) -> None:
-    tickets(swept)
+    create_tickets(swept)
     swept.do("INSERT INTO ticket VALUES (4, 'zoe', NULL, false)", "INSERT INTO hold VALUES ('zoe', 4)")
     notes(swept, "ticket INTEGER REFERENCES ticket", 2, 3, 4)
     policy = {**NOTES, "tenant": tenant}
@@ -150,7 +150,7 @@ RACES = {
 @pytest.mark.full_except("flag on the owner", "hold table of the owner")
 def test_a_batch_waits_for_an_uncommitted_inherited_hold(swept_postgres: Swept, race: str) -> None:
     swept = swept_postgres
-    tickets(swept)
+    create_tickets(swept)
     swept.do("INSERT INTO ticket VALUES (4, 'acme', NULL, false)")
     columns = f"{ID}, up INTEGER REFERENCES thread, ticket INTEGER REFERENCES ticket"
     table(swept, "thread", columns, (1, None, 3), (2, 1, None), (3, 2, None))
@@ -158,14 +158,14 @@ def test_a_batch_waits_for_an_uncommitted_inherited_hold(swept_postgres: Swept, 
     columns = "note INTEGER REFERENCES note ON DELETE SET NULL, ticket INTEGER REFERENCES ticket"
     table(swept, "message", columns, (1, 4), indexes=("note",))
     with swept.app(notes=NOTES, tickets=TICKETS) as app:
-        name = app.sweeps.run("notes").id
+        sweep_id = app.sweeps.run("notes").id
         worker = threading.Thread(target=app.run, kwargs={"burst": True})
         with swept.engine.begin() as db:
             db.exec_driver_sql(RACES[race])
             worker.start()
             until(lambda: db.scalar(BLOCKED_BY_ME) or not worker.is_alive())
         worker.join()
-        view = app.sweeps.show(name)
+        view = app.sweeps.show(sweep_id)
     assert (swept.notes(), view.held, view.open) == ([1], 1, 0)
 
 

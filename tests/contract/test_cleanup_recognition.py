@@ -18,12 +18,12 @@ def make_notes(swept: Swept, *statements: str) -> None:
     swept.do(*statements)
 
 
-def draft(swept: Swept, table: str, **policies: dict[str, Any]) -> str:
+def suggest_policy(swept: Swept, table: str, **policies: dict[str, Any]) -> str:
     with swept.app(**policies) as app:
         return app.sweeps.suggest(table, database=swept.url)
 
 
-def options(text: str) -> dict[str, Any]:
+def parse_options(text: str) -> dict[str, Any]:
     (policy,) = tomllib.loads(text.replace("  # {", "  {"))["cleanup"].values()
     return dict(policy)
 
@@ -38,7 +38,7 @@ def test_a_polymorphic_child_is_recognised_by_its_values(swept: Swept) -> None:
     )
     (error,) = swept.findings(notes=NOTES | {"children": [{"table": "file", "column": "res_id"}]})
     assert "about" in error
-    swept.sweep(notes=NOTES | {"children": options(draft(swept, "note"))["children"]})
+    swept.sweep(notes=NOTES | {"children": parse_options(suggest_policy(swept, "note"))["children"]})
     assert swept.notes("file") == [2]
 
 
@@ -61,7 +61,9 @@ def test_a_hold_column_with_only_past_times_is_refused(swept: Swept) -> None:
     (error,) = swept.findings(notes=NOTES | {"holds": {"column": "legal_hold"}})
     assert "note.legal_hold" in error
     assert swept.findings(notes=NOTES | {"holds": {"column": "legal_hold", "where": "true"}}) == {}
-    swept.sweep(notes=NOTES | {"holds": options(draft(swept, "note").replace("# holds", "holds"))["holds"]})
+    swept.sweep(
+        notes=NOTES | {"holds": parse_options(suggest_policy(swept, "note").replace("# holds", "holds"))["holds"]}
+    )
     assert swept.notes() == [2, 3]
 
 
@@ -71,15 +73,15 @@ def test_holds_on_a_parent_table_are_pointed_out(swept: Swept) -> None:
         f"CREATE TABLE ticket (id INTEGER PRIMARY KEY, at {swept.time}, legal_hold BOOLEAN, frozen BOOLEAN)",
         f"CREATE TABLE message (id INTEGER PRIMARY KEY, at {swept.time}, ticket INTEGER REFERENCES ticket)",
     )
-    text = draft(swept, "message")
-    assert ("ticket.legal_hold" in text, "holds" in options(text)) == (True, False)
+    text = suggest_policy(swept, "message")
+    assert ("ticket.legal_hold" in text, "holds" in parse_options(text)) == (True, False)
     messages = NOTES | {"table": "message", "tenant": False}
     tickets = messages | {"table": "ticket", "holds": [{"column": "legal_hold"}, {"column": "frozen"}]}
     for policies, undeclared in (({}, True), ({"tickets": tickets}, False)):
         with swept.app(messages=messages, **policies) as app:
             assert any("no policy" in finding.what for finding in app.sweeps.check("messages")) is undeclared
-    text = draft(swept, "message", tickets=tickets)
-    assert ("frozen" in text, options(text)["holds"]) == (True, False)
+    text = suggest_policy(swept, "message", tickets=tickets)
+    assert ("frozen" in text, parse_options(text)["holds"]) == (True, False)
 
 
 def test_the_plan_counts_held_rows_that_have_not_expired(swept: Swept) -> None:

@@ -13,7 +13,7 @@ NOTES = {**POLICY, "holds": HOLDS}
 
 @pytest.mark.promise("retention-check", "sweep-dead-tenant")
 @pytest.mark.full
-def test_of_a_foreign_key_of_two_columns_the_one_to_the_key_says_what_goes(swept: Swept) -> None:
+def test_child_with_a_composite_foreign_key_must_name_the_key_column(swept: Swept) -> None:
     swept.make(tenant="INTEGER")
     swept.do(
         "CREATE UNIQUE INDEX note_tenant ON note (tenant, id)",
@@ -23,17 +23,17 @@ def test_of_a_foreign_key_of_two_columns_the_one_to_the_key_says_what_goes(swept
         "INSERT INTO note VALUES (7, 1, '2020-01-01'), (100, 7, '2999-01-01')",
         "INSERT INTO line VALUES (1, 7), (7, 100)",
     )
-    declared = {name: {**NOTES, "children": [{"table": "line", "column": name}]} for name in ("tenant", "note")}
+    policies = {name: {**NOTES, "children": [{"table": "line", "column": name}]} for name in ("tenant", "note")}
     assert swept.findings(notes=NOTES) == {}
-    assert list(swept.findings(notes=declared["tenant"]).values()) == ['column = "note"']
-    assert swept.findings(notes=declared["note"]) == {}
-    swept.sweep(notes=declared["note"])
+    assert list(swept.findings(notes=policies["tenant"]).values()) == ['column = "note"']
+    assert swept.findings(notes=policies["note"]) == {}
+    swept.sweep(notes=policies["note"])
     assert (swept.notes(), swept.count("line")) == ([100], 1)
 
 
 @pytest.mark.promise("retention-check")
 @pytest.mark.full_except("sqlite")
-def test_a_child_that_refers_to_something_else_is_refused(swept: Swept) -> None:
+def test_child_column_that_references_another_table_is_refused(swept: Swept) -> None:
     swept.make(tenant="INTEGER")
     swept.do(
         "CREATE TABLE agency (id INTEGER PRIMARY KEY)",
@@ -41,10 +41,10 @@ def test_a_child_that_refers_to_something_else_is_refused(swept: Swept) -> None:
         "CREATE INDEX line_note ON line (note)",
         "CREATE INDEX line_agency ON line (agency)",
     )
-    found = [
+    findings_per_column = [
         swept.findings(notes={**NOTES, "children": [{"table": "line", "column": name}]}) for name in ("agency", "note")
     ]
-    assert [["line.agency" in what for what in one] for one in found] == [[True], []]
+    assert [["line.agency" in message for message in findings] for findings in findings_per_column] == [[True], []]
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held", "retention-check")
@@ -61,7 +61,7 @@ def test_a_hold_table_cannot_be_a_child(swept: Swept) -> None:
 @pytest.mark.promise("sweep-dead-tenant", "sweep-keeps-what-is-held")
 @pytest.mark.parametrize(("action", "left"), [("", [1, 3]), ("ON DELETE CASCADE", [1, 3]), ("ON DELETE SET NULL", [3])])
 @pytest.mark.full_except("sqlite--left0", "postgres--left0")
-def test_a_closed_case_that_refers_to_its_row_holds_nobody_up_and_is_kept(
+def test_released_hold_with_a_foreign_key_is_kept_and_does_not_stall_the_sweep(
     swept: Swept, action: str, left: list[int]
 ) -> None:
     swept.make()
@@ -73,16 +73,16 @@ def test_a_closed_case_that_refers_to_its_row_holds_nobody_up_and_is_kept(
         "INSERT INTO hold VALUES ('acme', 1, '2020-01-01'), ('acme', 3, NULL)",
     )
     assert swept.findings(notes=NOTES) == {}
-    counted = swept.count("redrive_hold_change")
+    changes_before = swept.count("redrive_hold_change")
     assert swept.sweep(notes=NOTES) == {"acme": "done"}
     assert (swept.notes(), swept.count("hold")) == (left, 2)
     if swept.engine.name == "postgresql":
-        assert swept.count("redrive_hold_change") == counted, "a case that forgets its row is no new hold"
+        assert swept.count("redrive_hold_change") == changes_before, "a case that forgets its row is no new hold"
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("sqlite")
-def test_a_row_stays_with_a_child_that_is_held(swept: Swept) -> None:
+def test_row_with_a_held_child_is_kept(swept: Swept) -> None:
     swept.make()
     swept.make(note="line", hold="line_hold")
     swept.do(
@@ -115,15 +115,15 @@ def test_a_sweep_that_was_begun_with_holds_deletes_nothing_without_them(swept: S
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.parametrize("is_set", [True, False])
 @pytest.mark.full_except("postgres-True")
-def test_holds_count_however_another_policy_names_the_database_and_the_table(
+def test_holds_apply_when_another_policy_aliases_the_database_and_table(
     swept: Swept, is_set: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     swept.make()
     swept.do("INSERT INTO note VALUES (1, 'acme', '2020-01-01')", "INSERT INTO hold VALUES (1, 'acme', 1, NULL)")
     table = "public.note" if swept.url.startswith("postgresql") else "NOTE"
     monkeypatch.setenv("SHOP", swept.url)
-    careful = {**NOTES, "table": table, "database": "env:SHOP"}
-    with swept.app(careful=careful, careless={**POLICY, "holds": False}) as app:
+    policy_with_holds = {**NOTES, "table": table, "database": "env:SHOP"}
+    with swept.app(careful=policy_with_holds, careless={**POLICY, "holds": False}) as app:
         if not is_set:  # by the process that sweeps
             monkeypatch.delenv("SHOP")
         app.sweeps.run("careless")
@@ -136,34 +136,34 @@ def test_holds_count_however_another_policy_names_the_database_and_the_table(
     ("hold", "tenant", "holds"), [("eu_hold", "tenant", False), ("hold", "tenant", False), ("hold", "org", HOLDS)]
 )
 @pytest.mark.full_except("postgres-eu_hold-tenant-False")
-def test_policies_of_another_databases_table_of_that_name_are_no_hindrance(
+def test_policy_for_a_same_named_table_in_another_database_does_not_interfere(
     swept: Swept, tmp_path: Path, hold: str, tenant: str, holds: Any
 ) -> None:
     swept.make()
     swept.do("INSERT INTO note VALUES (1, 'acme', '2020-01-01')")
     (tmp_path / "eu").mkdir()
-    other = Swept.at(f"sqlite:///{tmp_path}/eu/shop.db", tmp_path)
-    other.make(hold=hold)
+    other_database = Swept.at(f"sqlite:///{tmp_path}/eu/shop.db", tmp_path)
+    other_database.make(hold=hold)
     if tenant != "tenant":
-        other.do(f"ALTER TABLE note RENAME COLUMN tenant TO {tenant}")
-    elsewhere = {**POLICY, "tenant": tenant, "holds": {**HOLDS, "table": hold}, "database": other.url}
-    assert swept.sweep(eu=elsewhere, notes={**POLICY, "holds": holds}) == {"acme": "done"}
-    other.engine.dispose()
+        other_database.do(f"ALTER TABLE note RENAME COLUMN tenant TO {tenant}")
+    other_policy = {**POLICY, "tenant": tenant, "holds": {**HOLDS, "table": hold}, "database": other_database.url}
+    assert swept.sweep(eu=other_policy, notes={**POLICY, "holds": holds}) == {"acme": "done"}
+    other_database.engine.dispose()
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("postgres")
-def test_a_tenants_name_is_not_cut_to_anothers(swept: Swept) -> None:
+def test_long_tenant_name_is_not_truncated_to_match_another_tenant(swept: Swept) -> None:
     swept.make(tenant="VARCHAR(4)")
     swept.do("INSERT INTO note VALUES (1, 'acme', '2020-01-01')")
-    longer = {**NOTES, "divide": lambda db, before: [{"tenant": "acme-eu", "key": "all"}]}
-    assert swept.sweep(notes=longer) == {"acme-eu": "empty"}
+    policy = {**NOTES, "divide": lambda db, before: [{"tenant": "acme-eu", "key": "all"}]}
+    assert swept.sweep(notes=policy) == {"acme-eu": "empty"}
     assert swept.notes() == [1]
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("postgres")
-def test_a_hold_that_one_policy_of_a_table_knows_counts_for_all(swept: Swept) -> None:
+def test_hold_declared_by_one_policy_applies_to_all_policies_on_the_table(swept: Swept) -> None:
     swept.make()
     swept.do(
         "ALTER TABLE note ADD COLUMN customer INTEGER",
@@ -174,5 +174,5 @@ def test_a_hold_that_one_policy_of_a_table_knows_counts_for_all(swept: Swept) ->
     with swept.app(careful=by_customer, careless={**POLICY, "holds": False}) as app:
         app.sweeps.run("careless")
         app.run(burst=True)
-        assert [(one.eligible, one.held) for one in app.sweeps.plan("careless")] == [(1, 1)]
+        assert [(tenant_plan.eligible, tenant_plan.held) for tenant_plan in app.sweeps.plan("careless")] == [(1, 1)]
     assert swept.notes() == [1]

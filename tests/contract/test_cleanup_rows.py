@@ -43,22 +43,25 @@ def sqlite(tmp_path: Path) -> Iterator[tuple[sa.Engine, str]]:
     engine.dispose()
 
 
-def old(url: str, **more: str) -> dict[str, int]:
+def eligible_by_tenant(url: str, **options: str) -> dict[str, int]:
     """How many rows of each tenant would go."""
-    policy = {"table": "note", "tenant": "tenant", "age": "age", "keep": "180d", "holds": False, **more}
+    policy = {"table": "note", "tenant": "tenant", "age": "age", "keep": "180d", "holds": False, **options}
     with Redrive(url, cleanup={"notes": policy}) as app:
         app.init()
         app.sweeps.install()
-        return {one.tenant: one.eligible for one in app.sweeps.plan("notes", datetime.fromisoformat(AT))}
+        return {
+            tenant_plan.tenant: tenant_plan.eligible
+            for tenant_plan in app.sweeps.plan("notes", datetime.fromisoformat(AT))
+        }
 
 
-def findings(url: str, **more: str) -> list[tuple[bool, str]]:
+def age_findings(url: str, **options: str) -> list[tuple[bool, str]]:
     """What ``redrive retention check`` says of the age column."""
-    policy = {"table": "note", "tenant": "tenant", "age": "age", "keep": "180d", "holds": False, **more}
+    policy = {"table": "note", "tenant": "tenant", "age": "age", "keep": "180d", "holds": False, **options}
     with Redrive(url, cleanup={"notes": policy}) as app:
         app.init()
         app.sweeps.install()
-        return [(one.stops, one.what) for one in app.sweeps.check() if "note.age" in one.what]
+        return [(finding.stops, finding.what) for finding in app.sweeps.check() if "note.age" in finding.what]
 
 
 @pytest.mark.promise("sweep-reads-ages", "retention-check")
@@ -76,39 +79,39 @@ def findings(url: str, **more: str) -> list[tuple[bool, str]]:
     ],
 )
 @pytest.mark.full_except("ages0-None-said0")
-def test_ages_that_a_sqlite_policy_misreads_are_found(
+def test_check_reports_sqlite_ages_that_would_be_misread(
     sqlite: tuple[sa.Engine, str], ages: list[str | int], unit: str | None, said: list[tuple[bool, str]]
 ) -> None:
     engine, url = sqlite
     with engine.begin() as db:
         db.execute(sa.text("CREATE TABLE note (id INTEGER PRIMARY KEY, tenant TEXT NOT NULL, age NOT NULL)"))
         db.execute(sa.text("INSERT INTO note (tenant, age) VALUES ('t', :age)"), [{"age": age} for age in ages])
-    assert findings(url, **({} if unit is None else {"unit": unit})) == said
+    assert age_findings(url, **({} if unit is None else {"unit": unit})) == said
 
 
 @pytest.mark.promise("sweep-reads-ages", "retention-check")
 @pytest.mark.full
-def test_a_postgresql_age_without_a_zone_or_unit_is_told_or_refused(database: str) -> None:
+def test_postgresql_age_without_a_zone_warns_and_without_a_unit_is_refused(database: str) -> None:
     engine = sa.create_engine(database.replace("postgresql:", "postgresql+psycopg:"))
 
-    def made(kind: str, age: str) -> None:
+    def create_table(kind: str, age: str) -> None:
         with engine.begin() as db:
             db.execute(sa.text("DROP TABLE IF EXISTS note"))
             db.execute(sa.text(f"CREATE TABLE note (id int PRIMARY KEY, tenant text NOT NULL, age {kind} NOT NULL)"))
             db.execute(sa.text(f"INSERT INTO note VALUES (1, 't', {age})"))
 
-    made("timestamp", "'2026-02-22 01:59:59'")
-    assert [(stops, mentions(text, "note.age", "no time zone", "UTC")) for stops, text in findings(database)] == [
+    create_table("timestamp", "'2026-02-22 01:59:59'")
+    assert [(stops, mentions(text, "note.age", "no time zone", "UTC")) for stops, text in age_findings(database)] == [
         (False, True)
     ]
-    made("timestamptz", "'2026-02-22 01:59:59+00'")
-    assert findings(database) == []
-    made("bigint", str(SECOND))
-    assert [(stops, mentions(text, "note.age cannot", "BIGINT")) for stops, text in findings(database)] == [
+    create_table("timestamptz", "'2026-02-22 01:59:59+00'")
+    assert age_findings(database) == []
+    create_table("bigint", str(SECOND))
+    assert [(stops, mentions(text, "note.age cannot", "BIGINT")) for stops, text in age_findings(database)] == [
         (True, True)
     ]
-    assert findings(database, unit="s") == []
-    assert [(stops, mentions(text, "note.age", "1971", "ms")) for stops, text in findings(database, unit="ms")] == [
+    assert age_findings(database, unit="s") == []
+    assert [(stops, mentions(text, "note.age", "1971", "ms")) for stops, text in age_findings(database, unit="ms")] == [
         (True, True)
     ]
     engine.dispose()
@@ -117,26 +120,26 @@ def test_a_postgresql_age_without_a_zone_or_unit_is_told_or_refused(database: st
 @pytest.mark.promise("sweep-reads-ages")
 @pytest.mark.parametrize("kind", ["DATETIME", "TEXT"])
 @pytest.mark.full_except("DATETIME")
-def test_sqlite_reads_times_however_they_are_written(sqlite: tuple[sa.Engine, str], kind: str) -> None:
+def test_sqlite_parses_ages_in_any_timestamp_format(sqlite: tuple[sa.Engine, str], kind: str) -> None:
     engine, url = sqlite
     with engine.begin() as db:
         db.execute(sa.text(f"CREATE TABLE note (id INTEGER PRIMARY KEY, tenant TEXT, age {kind})"))
         rows = [{"tenant": text, "age": text} for text in TEXTS]
         db.execute(sa.text("INSERT INTO note (tenant, age) VALUES ('t' || :tenant, :age)"), rows)
         db.execute(sa.text("INSERT INTO note (tenant, age) VALUES ('number', 2000000), ('none', NULL)"))
-    assert old(url) == {f"t{text}": 1 for text, is_old in TEXTS.items() if is_old}
+    assert eligible_by_tenant(url) == {f"t{text}": 1 for text, is_old in TEXTS.items() if is_old}
 
 
 @pytest.mark.promise("sweep-reads-ages")
 @pytest.mark.parametrize(("unit", "factor"), [("s", 1), ("ms", 1000), ("us", 1_000_000)])
 @pytest.mark.full_except("s-1")
-def test_numbers_count_what_the_policy_says(sqlite: tuple[sa.Engine, str], unit: str, factor: int) -> None:
+def test_numeric_ages_use_the_policy_unit(sqlite: tuple[sa.Engine, str], unit: str, factor: int) -> None:
     engine, url = sqlite
     with engine.begin() as db:
         db.execute(sa.text("CREATE TABLE note (id INTEGER PRIMARY KEY, tenant INTEGER, age INTEGER)"))
         rows = [{"tenant": 1, "age": (SECOND - 1) * factor}, {"tenant": 2, "age": SECOND * factor}]
         db.execute(sa.text("INSERT INTO note (tenant, age) VALUES (:tenant, :age)"), rows)
-    assert old(url, unit=unit) == {"1": 1}
+    assert eligible_by_tenant(url, unit=unit) == {"1": 1}
 
 
 @pytest.mark.promise("sweep-reads-ages")
@@ -150,25 +153,29 @@ def test_numbers_count_what_the_policy_says(sqlite: tuple[sa.Engine, str], unit:
     ],
 )
 @pytest.mark.full_except("uuid-uuid-timestamptz-2026-02-22 01:59:59.999999Z-2026-02-22 02:00Z")
-def test_postgresql_types(database: str, key: str, tenant: str, age: str, before: str, after: str) -> None:
-    one, two = ("'7d444840-9dc0-11d1-b245-5ffdce74fad2'", "'7d444840-9dc0-11d1-b245-5ffdce74fad3'")
+def test_sweep_supports_postgresql_key_tenant_and_age_types(
+    database: str, key: str, tenant: str, age: str, before: str, after: str
+) -> None:
+    old_key, young_key = ("'7d444840-9dc0-11d1-b245-5ffdce74fad2'", "'7d444840-9dc0-11d1-b245-5ffdce74fad3'")
     if key not in ("uuid", "text"):
-        one, two = "1", "2"
-    name = "'7d444840-9dc0-11d1-b245-5ffdce74fad2'" if tenant == "uuid" else "1"
+        old_key, young_key = "1", "2"
+    tenant_literal = "'7d444840-9dc0-11d1-b245-5ffdce74fad2'" if tenant == "uuid" else "1"
     engine = sa.create_engine(database.replace("postgresql:", "postgresql+psycopg:"))
     with engine.begin() as db:
         db.execute(sa.text(f"CREATE TABLE note (id {key} PRIMARY KEY, tenant {tenant} NOT NULL, age {age} NOT NULL)"))
         db.execute(sa.text("CREATE INDEX ON note (tenant, age)"))
-        rows = f"({one}, {name}, '{before}'), ({two}, {name}, '{after}')"
+        rows = f"({old_key}, {tenant_literal}, '{before}'), ({young_key}, {tenant_literal}, '{after}')"
         db.execute(sa.text(f"INSERT INTO note VALUES {rows}".replace("Z'", "+00'")))
-    assert old(database) == {name.strip("'"): 1}
+    assert eligible_by_tenant(database) == {tenant_literal.strip("'"): 1}
     policy = {"table": "note", "tenant": "tenant", "age": "age", "keep": "180d", "holds": False, "partition": 1}
     with Redrive(database, cleanup={"notes": policy}) as app:
         app.sweeps.run("notes", datetime.fromisoformat(AT))
         app.run(burst=True)
         (sweep,) = app.sweeps.latest()
     with engine.begin() as db:
-        assert [str(left) for left in db.scalars(sa.text("SELECT id FROM note"))] == [two.strip("'")]
+        assert [str(remaining_key) for remaining_key in db.scalars(sa.text("SELECT id FROM note"))] == [
+            young_key.strip("'")
+        ]
     assert (sweep.deleted, sweep.open) == (1, 0)
     engine.dispose()
 
@@ -179,4 +186,4 @@ def test_a_type_that_would_be_misread_is_refused(database: str) -> None:
         db.execute(sa.text("CREATE TABLE note (id bigint PRIMARY KEY, tenant real, age timestamptz)"))
     engine.dispose()
     with pytest.raises(ConfigError, match=r"note\.tenant .*REAL"):
-        old(database)
+        eligible_by_tenant(database)

@@ -20,7 +20,7 @@ OLD = "2020-01-01"
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
-def test_a_child_that_comes_under_a_hold_meanwhile_stays(swept_postgres: Swept) -> None:
+def test_child_that_becomes_held_during_a_sweep_is_kept(swept_postgres: Swept) -> None:
     swept = swept_postgres
     swept.make()
     swept.make(note="line", hold="customer_hold")
@@ -37,18 +37,18 @@ def test_a_child_that_comes_under_a_hold_meanwhile_stays(swept_postgres: Swept) 
         app.sweeps.run("notes")
         with swept.engine.begin() as db:
             db.exec_driver_sql("UPDATE line SET customer = 7")
-            sweeping = threading.Thread(target=app.run, kwargs={"burst": True})
-            sweeping.start()
-            _until_somebody_waits(swept)
-        sweeping.join()
+            worker = threading.Thread(target=app.run, kwargs={"burst": True})
+            worker.start()
+            _wait_for_blocked_lock(swept)
+        worker.join()
     assert (swept.notes(), swept.notes("line")) == ([1], [10])
 
 
-def _until_somebody_waits(swept: Swept) -> None:
-    waits = sa.text("SELECT count(*) FROM pg_locks WHERE NOT granted")
+def _wait_for_blocked_lock(swept: Swept) -> None:
+    blocked_count_query = sa.text("SELECT count(*) FROM pg_locks WHERE NOT granted")
     with swept.engine.connect() as db:
         for _ in range(1000):
-            if db.scalar(waits):
+            if db.scalar(blocked_count_query):
                 return
             db.rollback()
             time.sleep(0.01)
@@ -56,7 +56,7 @@ def _until_somebody_waits(swept: Swept) -> None:
 
 
 @pytest.mark.promise("retention-check")
-def test_a_cascade_is_seen_where_a_policy_names_a_partition(swept_postgres: Swept) -> None:
+def test_check_reports_a_cascade_when_the_policy_names_a_partition(swept_postgres: Swept) -> None:
     swept_postgres.make(note="other")
     swept_postgres.do(
         "CREATE TABLE note (id INTEGER, tenant TEXT, at TIMESTAMPTZ, PRIMARY KEY (id, tenant)) "
@@ -68,11 +68,11 @@ def test_a_cascade_is_seen_where_a_policy_names_a_partition(swept_postgres: Swep
         "CREATE INDEX line_note ON line (note, tenant)",
     )
     with swept_postgres.app(notes={**NOTES, "table": "note_eu"}) as app:
-        assert ["line" in one.what for one in app.sweeps.check() if "CASCADE" in one.what] == [True]
+        assert ["line" in finding.what for finding in app.sweeps.check() if "CASCADE" in finding.what] == [True]
 
 
 @pytest.mark.promise("retention-check")
-def test_children_are_refused_that_other_partitions_rows_may_have_too(swept_postgres: Swept) -> None:
+def test_children_that_other_partitions_may_share_are_refused(swept_postgres: Swept) -> None:
     swept_postgres.make(note="other")
     swept_postgres.do(
         "CREATE TABLE note (id INTEGER, tenant TEXT, at TIMESTAMPTZ, PRIMARY KEY (id, tenant)) "
@@ -85,21 +85,21 @@ def test_children_are_refused_that_other_partitions_rows_may_have_too(swept_post
     )
     notes = {**NOTES, "table": "note_eu"}
     assert swept_postgres.findings(notes=notes) == {}
-    found = swept_postgres.findings(notes={**notes, "children": [{"table": "line", "column": "note"}]})
-    assert list(found.values()) == ['use table = "note"']
+    findings = swept_postgres.findings(notes={**notes, "children": [{"table": "line", "column": "note"}]})
+    assert list(findings.values()) == ['use table = "note"']
 
 
 @pytest.mark.promise("sweep-reads-ages")
 @pytest.mark.full_except("postgres")
-def test_no_row_is_old_enough_by_a_clock_that_was_ahead(swept: Swept) -> None:
+def test_clock_that_was_ahead_does_not_expire_rows_early(swept: Swept) -> None:
     swept.make()
     young = datetime.now(UTC) - timedelta(days=170)
     swept.do(f"INSERT INTO note VALUES (1, 'acme', '{OLD}'), (2, 'acme', '{young:%Y-%m-%d}')")
     month = 30 * DAY
     with swept.app(notes=NOTES) as app:
         app.sweeps.run("notes")
-        times = ("due_at", "cutoff_at", "admitted_cutoff_at")
-        swept.do(f"UPDATE redrive_sweep SET {', '.join(f'{one} = {one} + {month}' for one in times)}")
+        time_columns = ("due_at", "cutoff_at", "admitted_cutoff_at")
+        swept.do(f"UPDATE redrive_sweep SET {', '.join(f'{column} = {column} + {month}' for column in time_columns)}")
         app.run(burst=True)
     assert swept.notes() == [2]
     with swept.app(Clock(datetime.now(UTC) + timedelta(days=30)), notes=NOTES) as app:
@@ -110,13 +110,13 @@ def test_no_row_is_old_enough_by_a_clock_that_was_ahead(swept: Swept) -> None:
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.full_except("postgres")
-def test_a_case_that_ends_with_a_day_holds_until_it_is_over_everywhere(swept: Swept) -> None:
+def test_hold_with_an_end_date_lasts_until_the_day_ends_in_every_time_zone(swept: Swept) -> None:
     swept.make(released="DATE")
     now = datetime.now(UTC)
-    going, over = ((now - timedelta(hours=hours)).date() for hours in (12, 36))
+    ongoing_date, ended_date = ((now - timedelta(hours=hours)).date() for hours in (12, 36))
     swept.do(
         f"INSERT INTO note VALUES (1, 'acme', '{OLD}'), (2, 'acme', '{OLD}')",
-        f"INSERT INTO hold VALUES (1, 'acme', 1, '{going}'), (2, 'acme', 2, '{over}')",
+        f"INSERT INTO hold VALUES (1, 'acme', 1, '{ongoing_date}'), (2, 'acme', 2, '{ended_date}')",
     )
     swept.sweep(notes=NOTES)
     assert swept.notes() == [1]
@@ -136,7 +136,7 @@ def test_rows_without_a_tenant_do_not_hide_those_of_tenants(swept: Swept) -> Non
 
 
 @pytest.mark.promise("sweep-fails-closed")
-def test_a_trigger_that_restores_what_was_anonymised_is_told_and_keeps_no_other_row(swept_postgres: Swept) -> None:
+def test_trigger_that_reverts_anonymisation_is_reported_and_blocks_no_other_row(swept_postgres: Swept) -> None:
     swept_postgres.make()
     swept_postgres.do(
         "ALTER TABLE note ADD COLUMN mail TEXT",
@@ -154,26 +154,26 @@ def test_a_trigger_that_restores_what_was_anonymised_is_told_and_keeps_no_other_
         app.run(burst=True)
         (acme,) = app.sweeps.tenants(sweep)
         assert (app.sweeps.show(sweep).children, app.sweeps.verify(sweep).problems) == (1, ())
-    told = "rows of note are intact after being changed; check for a trigger that reverts the change"
-    assert (acme.deleted, acme.remaining, acme.problem) == (1, 1, told)
+    expected_problem = "rows of note are intact after being changed; check for a trigger that reverts the change"
+    assert (acme.deleted, acme.remaining, acme.problem) == (1, 1, expected_problem)
 
 
 @pytest.mark.promise("sweep-gives-way")
-def test_a_batch_that_would_outwait_a_deadlock_is_refused(swept_postgres: Swept) -> None:
+def test_lock_timeout_above_the_deadlock_timeout_is_refused(swept_postgres: Swept) -> None:
     swept_postgres.make()
-    found = swept_postgres.findings(notes={**NOTES, "lock_timeout": "2s"})
-    assert list(found.values()) == ['lock_timeout = "500ms"']
+    findings = swept_postgres.findings(notes={**NOTES, "lock_timeout": "2s"})
+    assert list(findings.values()) == ['lock_timeout = "500ms"']
 
 
 @pytest.mark.promise("sweep-gives-way")
-def test_so_would_a_hold_on_trial_which_gives_up_before(swept_postgres: Swept) -> None:
+def test_trial_hold_times_out_before_the_deadlock_timeout(swept_postgres: Swept) -> None:
     swept_postgres.make()
     names = "'deadlock_timeout', 'lock_timeout'"
-    waits = sa.text(f"SELECT CAST(setting AS integer) FROM pg_settings WHERE name IN ({names}) ORDER BY name")
+    timeouts_query = sa.text(f"SELECT CAST(setting AS integer) FROM pg_settings WHERE name IN ({names}) ORDER BY name")
     with swept_postgres.app(notes=NOTES) as app:
         with app.cleanup_policies.target("notes").trying() as db:
-            deadlock, lock = db.scalars(waits)
-        assert 0 < lock < deadlock
+            deadlock_timeout, lock_timeout = db.scalars(timeouts_query)
+        assert 0 < lock_timeout < deadlock_timeout
         with swept_postgres.engine.begin() as db:
             db.exec_driver_sql("LOCK TABLE note")
             with pytest.raises(SweptDatabaseError) as raised:
@@ -182,44 +182,44 @@ def test_so_would_a_hold_on_trial_which_gives_up_before(swept_postgres: Swept) -
 
 
 @pytest.mark.promise("sweep-report")
-def test_a_report_is_of_one_moment_though_its_connection_had_been_closed(swept_postgres: Swept) -> None:
+def test_snapshot_read_keeps_its_isolation_level_after_reconnecting(swept_postgres: Swept) -> None:
     swept_postgres.make()
     with swept_postgres.app(notes=NOTES) as app:
         target = app.cleanup_policies.target("notes")
         with target.reading() as db:
-            session = db.scalar(sa.text("SELECT pg_backend_pid()"))
-        swept_postgres.do(f"SELECT pg_terminate_backend({session})")
+            old_pid = db.scalar(sa.text("SELECT pg_backend_pid()"))
+        swept_postgres.do(f"SELECT pg_terminate_backend({old_pid})")
         with target.reading(snapshot=True) as db:
-            seen = db.execute(sa.text("SELECT pg_backend_pid(), current_setting('transaction_isolation')")).one()
-    assert (seen[0] != session, seen[1]) == (True, "repeatable read")
+            row = db.execute(sa.text("SELECT pg_backend_pid(), current_setting('transaction_isolation')")).one()
+    assert (row[0] != old_pid, row[1]) == (True, "repeatable read")
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
 def test_holds_on_very_many_tenants_take_one_lock(swept_postgres: Swept) -> None:
     swept_postgres.make()
-    mine = "SELECT count(*) FROM pg_locks WHERE mode = 'ShareLock' AND pid = pg_backend_pid()"
+    own_locks_query = "SELECT count(*) FROM pg_locks WHERE mode = 'ShareLock' AND pid = pg_backend_pid()"
     with swept_postgres.app(notes=NOTES), swept_postgres.engine.begin() as db:
         db.exec_driver_sql("INSERT INTO hold SELECT n, 't' || n, n, NULL FROM generate_series(1, 101) AS n")
-        assert db.exec_driver_sql(mine).scalar_one() == 1
+        assert db.exec_driver_sql(own_locks_query).scalar_one() == 1
         assert db.exec_driver_sql("SELECT count(*) FROM redrive_hold_change").scalar_one() == 101
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
-def test_so_do_holds_that_are_placed_one_by_one(swept_postgres: Swept) -> None:
+def test_holds_placed_one_by_one_take_a_bounded_number_of_locks(swept_postgres: Swept) -> None:
     swept_postgres.make()
-    mine = "SELECT count(*) FROM pg_locks WHERE mode = 'ShareLock' AND pid = pg_backend_pid()"
+    own_locks_query = "SELECT count(*) FROM pg_locks WHERE mode = 'ShareLock' AND pid = pg_backend_pid()"
     with swept_postgres.app(notes=NOTES), swept_postgres.engine.begin() as db:
         for number in range(120):
             db.exec_driver_sql(f"INSERT INTO hold VALUES ({number}, 'acme', 1, NULL)")
-        assert db.exec_driver_sql(mine).scalar_one() == 1
+        assert db.exec_driver_sql(own_locks_query).scalar_one() == 1
         for number in range(120, 240):
             db.exec_driver_sql(f"INSERT INTO hold VALUES ({number}, 't{number}', 1, NULL)")
-        assert db.exec_driver_sql(mine).scalar_one() == 101, "a hundred tenants', and then everybody's"
+        assert db.exec_driver_sql(own_locks_query).scalar_one() == 101, "a hundred tenants', and then everybody's"
 
 
 @pytest.mark.promise("sweep-gives-way")
 @pytest.mark.full
-def test_who_places_holds_is_not_kept_from_it_by_an_installation(swept_postgres: Swept) -> None:
+def test_install_does_not_block_placing_holds(swept_postgres: Swept) -> None:
     swept = swept_postgres
     swept.make()
     with swept.app(notes=NOTES) as app:
@@ -229,20 +229,18 @@ def test_who_places_holds_is_not_kept_from_it_by_an_installation(swept_postgres:
         swept.do("DROP TRIGGER redrive_hold_placed_tenant ON hold")
         with swept.engine.begin() as db:
             db.exec_driver_sql("INSERT INTO hold VALUES (2, 'acme', 1, NULL)")
-            installing = threading.Thread(target=app.sweeps.install)
-            installing.start()
-            _until_somebody_waits(swept)
+            installer = threading.Thread(target=app.sweeps.install)
+            installer.start()
+            _wait_for_blocked_lock(swept)
             swept.do("SET LOCAL lock_timeout = '5s'", "INSERT INTO hold VALUES (3, 'zoe', 1, NULL)")
-        installing.join()
-        assert [one.what for one in app.sweeps.check() if one.stops] == []
+        installer.join()
+        assert [finding.what for finding in app.sweeps.check() if finding.stops] == []
 
 
 @pytest.mark.promise("sweep-fails-closed")
 @pytest.mark.parametrize("hold", ["hold", "line_hold"])
 @pytest.mark.full_except("line_hold")
-def test_nothing_goes_where_a_hold_that_only_another_policy_finds_would_not_wait(
-    swept_postgres: Swept, hold: str
-) -> None:
+def test_nothing_is_deleted_when_another_policys_hold_trigger_is_missing(swept_postgres: Swept, hold: str) -> None:
     swept = swept_postgres
     swept.make()
     swept.make(note="line", hold="line_hold")
@@ -251,18 +249,18 @@ def test_nothing_goes_where_a_hold_that_only_another_policy_finds_would_not_wait
         "CREATE INDEX line_of_note ON line (of_note)",
         f"INSERT INTO note VALUES (1, 'acme', '{OLD}')",
     )
-    careless = {**POLICY, "holds": False, "children": [{"table": "line", "column": "of_note"}]}
+    policy_without_holds = {**POLICY, "holds": False, "children": [{"table": "line", "column": "of_note"}]}
     lines = {**POLICY, "table": "line", "holds": {**HOLDS, "table": "line_hold"}}
-    with swept.app(careless=careless, notes=NOTES, lines=lines) as app:
+    with swept.app(careless=policy_without_holds, notes=NOTES, lines=lines) as app:
         app.sweeps.run("careless")
         swept.do(f"DROP TRIGGER redrive_hold_placed_tenant ON {hold}")
         app.run(burst=True)
         assert swept.notes() == [1]
-        assert [one.state for one in app.sweeps.tenants(app.sweeps.latest("careless")[0].id)] == ["waiting"]
+        assert [tenant.state for tenant in app.sweeps.tenants(app.sweeps.latest("careless")[0].id)] == ["waiting"]
 
 
 @pytest.mark.promise("retention-check")
-def test_a_table_is_named_as_it_is_spelled(swept: Swept) -> None:
+def test_table_names_are_case_sensitive(swept: Swept) -> None:
     swept.make()
     with swept.app(notes={**NOTES, "table": "Note"}) as app, pytest.raises(ConfigError, match="there is no table Note"):
         app.sweeps.run("notes")
@@ -270,7 +268,7 @@ def test_a_table_is_named_as_it_is_spelled(swept: Swept) -> None:
 
 @pytest.mark.promise("sweep-anonymises")
 @pytest.mark.full_except("postgres")
-def test_an_index_of_what_is_left_to_anonymise_is_used(swept: Swept) -> None:
+def test_anonymising_uses_a_partial_index_on_the_remaining_rows(swept: Swept) -> None:
     swept.make()
     swept.do(
         "ALTER TABLE note ADD COLUMN mail TEXT",

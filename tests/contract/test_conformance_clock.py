@@ -12,13 +12,13 @@ from redrive.domain.units import HOUR, SECOND
 
 @pytest.mark.promise("ledger-clock-monotonic")
 def test_ledger_time_does_not_go_back_with_a_hosts_clock(bench: Bench) -> None:
-    made = bench.enqueue(delay_us=SECOND)
+    job = bench.enqueue(delay_us=SECOND)
     bench.clock.skew = -HOUR
     bench.enqueue("other")
     assert bench.now() == START
     bench.advance(SECOND)
     assert bench.now() == START + SECOND, "it goes on by the monotonic clock"
-    assert {lease.seq for lease in bench.reserve()} >= {made.seq}
+    assert {lease.seq for lease in bench.reserve()} >= {job.seq}
     bench.clock.skew = 0
     assert bench.now() == START + SECOND
 
@@ -26,34 +26,34 @@ def test_ledger_time_does_not_go_back_with_a_hosts_clock(bench: Bench) -> None:
 @pytest.mark.promise("ledger-clock-monotonic", "ledger-conformance", "postgres-clock")
 def test_a_host_that_is_an_hour_behind_changes_nothing(bench: Bench) -> None:
     """O-22: what is due, leased or expired is judged by ledger time, whoever asks."""
-    behind = bench.host(skew=-HOUR)
+    slow_host = bench.host(skew=-HOUR)
     retried, fresh = bench.enqueue("retried"), bench.enqueue("fresh")
-    lease, other = behind.reserve()
+    lease, fresh_lease = slow_host.reserve()
     assert (lease.started_at, lease.leased_until) == (START, START + LEASE)
-    behind.close(lease, RETRYABLE)
+    slow_host.close(lease, RETRYABLE)
     assert bench.state(retried.seq).available_at == START + 4 * SECOND
     bench.advance(4 * SECOND - 1)
-    assert behind.reserve() == bench.reserve() == []
+    assert slow_host.reserve() == bench.reserve() == []
     bench.advance(1)
-    assert len(behind.reserve()) == 1
+    assert len(slow_host.reserve()) == 1
     bench.advance_to(START + LEASE - 1)
-    assert behind.reap().expired_leases == 0
+    assert slow_host.reap().expired_leases == 0
     bench.advance(1)
-    assert behind.reap().expired_leases == 1
+    assert slow_host.reap().expired_leases == 1
     assert bench.standing(fresh.seq) is Disposition.WAITING
-    assert other.seq == fresh.seq
+    assert fresh_lease.seq == fresh.seq
 
 
-def test_a_lease_is_not_alive_again_on_a_host_that_is_behind(bench: Bench) -> None:
-    made = bench.enqueue()
+def test_expired_lease_stays_expired_on_a_host_with_a_slow_clock(bench: Bench) -> None:
+    job = bench.enqueue()
     lease = bench.lease()
     bench.advance(LEASE)
     bench.enqueue("later")
-    behind = bench.host(skew=-HOUR)
-    assert behind.now() == START + LEASE
-    assert behind.reap().expired_leases == 1
+    slow_host = bench.host(skew=-HOUR)
+    assert slow_host.now() == START + LEASE
+    assert slow_host.reap().expired_leases == 1
     assert bench.close(lease, RETRYABLE).value == "evidence"
-    assert bench.standing(made.seq) is Disposition.WAITING
+    assert bench.standing(job.seq) is Disposition.WAITING
 
 
 @pytest.mark.promise("ledger-clock-monotonic")
@@ -75,7 +75,7 @@ def test_a_process_that_only_reads_sees_a_lease_run_out(bench: Bench) -> None:
 @pytest.mark.promise("ledger-clock-monotonic")
 @pytest.mark.full_except("sqlite")
 def test_times_on_the_ledger_never_decrease_under_a_jumping_clock(bench: Bench) -> None:
-    made = bench.enqueue()
+    job = bench.enqueue()
     hosts = [bench, bench.host(skew=-HOUR), bench.host(skew=-SECOND)]
     for skew in (0, -HOUR, HOUR, -2 * HOUR, 5 * SECOND, 0):
         for host in hosts:
@@ -84,15 +84,15 @@ def test_times_on_the_ledger_never_decrease_under_a_jumping_clock(bench: Bench) 
             before = bench.now()
             host.enqueue()
             assert host.now() >= before
-    seen = [repeat.at for repeat in bench.repeats(made.seq)[0]]
-    assert seen == sorted(seen)
-    assert len(seen) == 8
+    timestamps = [repeat.at for repeat in bench.repeats(job.seq)[0]]
+    assert timestamps == sorted(timestamps)
+    assert len(timestamps) == 8
 
 
-def test_a_second_process_that_starts_with_an_old_clock_delivers_the_same_times(bench: Bench) -> None:
+def test_new_process_with_a_slow_clock_uses_ledger_time(bench: Bench) -> None:
     bench.enqueue()
     bench.advance(HOUR)
     bench.close(bench.lease(), DELIVERED)
-    late_born = bench.host(skew=-3 * HOUR)
-    made = late_born.enqueue("new")
-    assert bench.state(made.seq).available_at == START + HOUR
+    slow_host = bench.host(skew=-3 * HOUR)
+    job = slow_host.enqueue("new")
+    assert bench.state(job.seq).available_at == START + HOUR

@@ -12,12 +12,12 @@ from redrive.domain.units import DAY, HOUR, SECOND
 TABLES = ("identity", "delivery", "delivery_state", "event", "policy", "repeat", "repeat_count")
 
 
-def counts(bench: Bench) -> dict[str, int]:
+def row_counts(bench: Bench) -> dict[str, int]:
     return {table: bench.rows(table) for table in TABLES}
 
 
 @pytest.mark.promise("identity-one-delivery")
-def test_the_same_work_twice_is_one_delivery_and_the_second_call_says_so(bench: Bench) -> None:
+def test_enqueuing_the_same_work_twice_reports_a_duplicate(bench: Bench) -> None:
     first = bench.enqueue()
     second = bench.enqueue()
     assert first.decided is AcceptResult.CREATED
@@ -41,72 +41,72 @@ def test_another_payload_under_the_same_identity_is_a_conflict_and_changes_nothi
 
 
 @pytest.mark.promise("identity-one-delivery", "delivered-is-final")
-@pytest.mark.parametrize("end", [DELIVERED, PERMANENT])
-def test_a_duplicate_of_finished_work_revives_nothing(bench: Bench, end: object) -> None:
-    made = bench.enqueue()
-    bench.close(bench.lease(), end)  # type: ignore[arg-type]
-    before = bench.everything(made.seq)
+@pytest.mark.parametrize("outcome", [DELIVERED, PERMANENT])
+def test_a_duplicate_of_finished_work_revives_nothing(bench: Bench, outcome: object) -> None:
+    job = bench.enqueue()
+    bench.close(bench.lease(), outcome)  # type: ignore[arg-type]
+    before = bench.everything(job.seq)
     assert bench.enqueue().decided is AcceptResult.DUPLICATE
-    assert bench.everything(made.seq) == before
+    assert bench.everything(job.seq) == before
     assert bench.reserve() == []
 
 
 @pytest.mark.promise("ledger-duplicates-listed")
-def test_repeats_are_listed_singly_up_to_eight_then_counted(bench: Bench) -> None:
-    made = bench.enqueue()
+def test_first_eight_duplicates_are_listed_and_the_rest_only_counted(bench: Bench) -> None:
+    job = bench.enqueue()
     for number in range(6):
         bench.advance(SECOND)
         bench.enqueue_all([work(), work(payload=b"other")], producer=f"p{number}")
-    listed, duplicates, conflicts = bench.repeats(made.seq)
+    repeats, duplicates, conflicts = bench.repeats(job.seq)
     assert (duplicates, conflicts) == (6, 6)
-    assert [(r.number, r.decided, r.producer) for r in listed] == [
+    assert [(repeat.number, repeat.decided, repeat.producer) for repeat in repeats] == [
         (number, ("duplicate", "conflict")[(number - 1) % 2], f"p{(number - 1) // 2}") for number in range(1, 9)
     ]
-    assert [r.at for r in listed] == [START + SECOND * ((n + 1) // 2) for n in range(1, 9)]
-    assert {r.path for r in listed} == {"library"}
+    assert [repeat.at for repeat in repeats] == [START + SECOND * ((n + 1) // 2) for n in range(1, 9)]
+    assert {repeat.path for repeat in repeats} == {"library"}
 
 
 @pytest.mark.promise("identity-one-delivery")
-def test_a_batch_answers_each_item_in_order_its_own_duplicates_too(bench: Bench) -> None:
+def test_batch_enqueue_returns_results_in_order_and_detects_internal_duplicates(bench: Bench) -> None:
     bench.enqueue("old")
     batch = [work("a"), work("old"), work("a"), work("b"), work("a", payload=b"other"), work("b")]
-    made = bench.enqueue_all(batch)
-    assert [one.decided.value for one in made] == [
+    jobs = bench.enqueue_all(batch)
+    assert [job.decided.value for job in jobs] == [
         "created", "duplicate", "duplicate", "created", "conflict", "duplicate",
     ]  # fmt: skip
-    assert [one.delivery_id for one in made] == [item.delivery_id for item in batch]
-    assert made[0].seq == made[2].seq == made[4].seq
+    assert [job.delivery_id for job in jobs] == [item.delivery_id for item in batch]
+    assert jobs[0].seq == jobs[2].seq == jobs[4].seq
     assert bench.rows("delivery") == 3
 
 
 @pytest.mark.promise("ledger-all-or-nothing")
 def test_a_batch_is_one_transaction_and_is_rolled_back_whole(bench: Bench) -> None:
     bench.enqueue("old")
-    before = counts(bench)
+    before = row_counts(bench)
     with pytest.raises(Fault):
         bench.enqueue_all([work("a"), work("old"), work("b")], fail=True)
-    assert counts(bench) == before
-    assert [one.decided for one in bench.enqueue_all([work("a"), work("b")])] == [AcceptResult.CREATED] * 2
+    assert row_counts(bench) == before
+    assert [job.decided for job in bench.enqueue_all([work("a"), work("b")])] == [AcceptResult.CREATED] * 2
 
 
 @pytest.mark.promise("publish-atomic")
 def test_an_event_and_its_deliveries_are_one_transaction(bench: Bench) -> None:
-    before = counts(bench)
+    before = row_counts(bench)
     with pytest.raises(Fault):
         bench.publish(event(), ["dst_1", "dst_2"], fail=True)
-    assert counts(bench) == before
+    assert row_counts(bench) == before
     assert bench.publish(event(), ["dst_1", "dst_2"]).decided is AcceptResult.CREATED
 
 
 @pytest.mark.promise("publish-bytes")
 def test_an_events_payload_is_stored_once_and_reaches_each_delivery_byte_for_byte(bench: Bench) -> None:
     body = b'{ "order" : 7.10, "name":"\xc3\xa9\\u001B" }\n'
-    made = bench.publish(event(payload=body), ["dst_1", "dst_2"])
+    publication = bench.publish(event(payload=body), ["dst_1", "dst_2"])
     leases = bench.reserve(routes=[("webhook", 1)])
     assert [lease.payload for lease in leases] == [body, body]
     assert [lease.destination for lease in leases] == ["dst_1", "dst_2"]
-    assert {(x.event_id, x.event_type, x.occurred_at) for x in leases} == {
-        (made.event_id, "order.paid", START - SECOND)
+    assert {(lease.event_id, lease.event_type, lease.occurred_at) for lease in leases} == {
+        (publication.event_id, "order.paid", START - SECOND)
     }
     assert bench.rows("event") == 1
 
@@ -114,31 +114,33 @@ def test_an_events_payload_is_stored_once_and_reaches_each_delivery_byte_for_byt
 @pytest.mark.promise("fanout-frozen")
 def test_fan_out_is_frozen_at_the_first_publish(bench: Bench) -> None:
     first = bench.publish(event(), ["dst_1", "dst_2"])
-    assert [one.decided for one in first.deliveries] == [AcceptResult.CREATED] * 2
-    again = bench.publish(event(), ["dst_2", "dst_3"])
-    assert again.decided is AcceptResult.DUPLICATE
-    assert [one.delivery_id for one in again.deliveries] == [one.delivery_id for one in first.deliveries]
-    assert {one.decided for one in again.deliveries} == {AcceptResult.DUPLICATE}
+    assert [delivery.decided for delivery in first.deliveries] == [AcceptResult.CREATED] * 2
+    second = bench.publish(event(), ["dst_2", "dst_3"])
+    assert second.decided is AcceptResult.DUPLICATE
+    assert [delivery.delivery_id for delivery in second.deliveries] == [
+        delivery.delivery_id for delivery in first.deliveries
+    ]
+    assert {delivery.decided for delivery in second.deliveries} == {AcceptResult.DUPLICATE}
     assert bench.rows("delivery") == 2
     assert bench.repeats(first.deliveries[0].seq)[1] == 1
 
 
 @pytest.mark.promise("fanout-frozen")
-def test_a_fan_out_to_nobody_is_frozen_too(bench: Bench) -> None:
+def test_empty_fan_out_is_also_frozen(bench: Bench) -> None:
     assert bench.publish(event()).decided is AcceptResult.CREATED
-    again = bench.publish(event(), ["dst_1"])
-    assert again.decided is AcceptResult.DUPLICATE
-    assert again.deliveries == ()
+    second = bench.publish(event(), ["dst_1"])
+    assert second.decided is AcceptResult.DUPLICATE
+    assert second.deliveries == ()
     assert bench.rows("delivery") == 0
 
 
 @pytest.mark.promise("identity-conflict")
-@pytest.mark.parametrize("other", [event(payload=b"{}"), event(event_type="order.refunded")])
-def test_an_event_with_another_payload_or_type_is_a_conflict(bench: Bench, other: object) -> None:
+@pytest.mark.parametrize("conflicting_event", [event(payload=b"{}"), event(event_type="order.refunded")])
+def test_an_event_with_another_payload_or_type_is_a_conflict(bench: Bench, conflicting_event: object) -> None:
     first = bench.publish(event(), ["dst_1"])
-    again = bench.publish(other, ["dst_1", "dst_2"])  # type: ignore[arg-type]
-    assert again.decided is AcceptResult.CONFLICT
-    assert [one.seq for one in again.deliveries] == [first.deliveries[0].seq]
+    second = bench.publish(conflicting_event, ["dst_1", "dst_2"])  # type: ignore[arg-type]
+    assert second.decided is AcceptResult.CONFLICT
+    assert [delivery.seq for delivery in second.deliveries] == [first.deliveries[0].seq]
     (lease,) = bench.reserve(routes=[("webhook", 1)])
     assert (lease.payload, lease.event_type) == (event().payload, "order.paid")
 
@@ -150,9 +152,9 @@ def test_two_processes_that_accept_the_same_work_at_once_make_one_delivery(bench
     batches = bench.together(
         *(host.ledger.accept([work(f"k{n}")], "library", "p", False) for n in range(10) for host in hosts)
     )
-    made = [one for batch in batches for one in batch]
-    assert [one.decided for one in made].count(AcceptResult.CREATED) == 10
-    assert len({one.seq for one in made}) == 10
+    jobs = [job for batch in batches for job in batch]
+    assert [job.decided for job in jobs].count(AcceptResult.CREATED) == 10
+    assert len({job.seq for job in jobs}) == 10
     assert bench.rows("delivery") == 10
 
 
@@ -161,12 +163,12 @@ def test_one_event_published_by_two_processes_at_once_fans_out_once(bench: Bench
     source = event()
     fan_out = [delivery_of(source, "dst_1")]
     hosts = [bench, bench.host()]
-    made = bench.together(*(host.ledger.accept_event(source, fan_out, False) for host in hosts))
-    assert sorted(one.decided for one in made) == [AcceptResult.CREATED, AcceptResult.DUPLICATE]
+    publications = bench.together(*(host.ledger.accept_event(source, fan_out, False) for host in hosts))
+    assert sorted(publication.decided for publication in publications) == [AcceptResult.CREATED, AcceptResult.DUPLICATE]
     assert bench.rows("delivery") == 1
 
 
-def test_work_is_born_waiting_with_an_untouched_budget(bench: Bench) -> None:
+def test_new_work_is_waiting_with_an_unused_retry_budget(bench: Bench) -> None:
     state = bench.state(bench.enqueue(priority=1).seq)
     assert state.disposition is Disposition.WAITING
     assert (state.generation, state.attempt, state.fence, state.deferrals) == (0, 0, 0, 0)
@@ -187,5 +189,5 @@ def test_the_age_budget_runs_from_when_the_work_is_due(bench: Bench) -> None:
 @pytest.mark.promise("ledger-rejected-counted")
 def test_refused_enqueues_are_counted_by_code(bench: Bench) -> None:
     bench.run(bench.ledger.count_rejections({"payload_invalid": 2, "invalid_input": 1}))
-    counted = bench.run(bench.ledger.count_rejections({"payload_invalid": 1}))
-    assert counted == {"payload_invalid": 3, "invalid_input": 1}
+    totals = bench.run(bench.ledger.count_rejections({"payload_invalid": 1}))
+    assert totals == {"payload_invalid": 3, "invalid_input": 1}

@@ -31,175 +31,177 @@ ANY = [DELIVERED, NO_OP, RETRYABLE, PERMANENT, UNKNOWN, INTERRUPTED, OWN_FAULT]
 @pytest.mark.promise("late-before-reaper", "contract-on-postgresql")
 @pytest.mark.parametrize("outcome", [DELIVERED, RETRYABLE, PERMANENT, UNKNOWN])
 def test_a_close_after_expiry_and_before_the_reaper_is_valid_and_flagged_late(bench: Bench, outcome: Outcome) -> None:
-    made = bench.enqueue()
+    job = bench.enqueue()
     lease = bench.lease()
     bench.advance(LEASE)
     assert bench.close(lease, outcome) is CompletionStatus.APPLIED
-    (attempt,) = bench.attempts(made.seq)
+    (attempt,) = bench.attempts(job.seq)
     assert (attempt.outcome, attempt.flags) == (outcome.kind, Flag.LATE)
     assert bench.reap().expired_leases == 0
 
 
 @pytest.mark.promise("late-before-reaper")
 def test_a_close_in_the_last_microsecond_is_not_late(bench: Bench) -> None:
-    made = bench.enqueue()
+    job = bench.enqueue()
     lease = bench.lease()
     bench.advance(LEASE - 1)
     bench.close(lease, DELIVERED)
-    assert bench.attempts(made.seq)[0].flags == 0
+    assert bench.attempts(job.seq)[0].flags == 0
 
 
 @pytest.mark.promise("late-same-outcome")
 @pytest.mark.parametrize("outcome", ANY)
-def test_the_same_end_again_is_already_done_and_changes_nothing(bench: Bench, outcome: Outcome) -> None:
+def test_reporting_the_same_outcome_again_is_idempotent(bench: Bench, outcome: Outcome) -> None:
     """An ambiguous commit, retried."""
-    made = bench.enqueue()
+    job = bench.enqueue()
     lease = bench.lease()
     assert bench.close(lease, outcome) is CompletionStatus.APPLIED
-    before = bench.everything(made.seq)
+    before = bench.everything(job.seq)
     assert [bench.close(lease, outcome) for _ in range(3)] == [CompletionStatus.ALREADY] * 3
-    assert bench.everything(made.seq) == before
+    assert bench.everything(job.seq) == before
 
 
 @pytest.mark.promise("late-same-outcome")
 @pytest.mark.parametrize("outcome", [DELIVERED, RETRYABLE, OWN_FAULT])
-def test_the_same_end_again_is_already_done_under_a_later_lease_too(bench: Bench, outcome: Outcome) -> None:
-    made = bench.enqueue()
-    old = bench.lease()
-    bench.close(old, outcome if outcome is not DELIVERED else RETRYABLE)
-    bench.until_due(made.seq)
+def test_reporting_the_same_outcome_again_is_idempotent_under_a_later_lease(bench: Bench, outcome: Outcome) -> None:
+    job = bench.enqueue()
+    old_lease = bench.lease()
+    bench.close(old_lease, outcome if outcome is not DELIVERED else RETRYABLE)
+    bench.advance_until_due(job.seq)
     bench.lease()
-    before = bench.everything(made.seq)
-    again = bench.close(old, outcome)
+    before = bench.everything(job.seq)
+    close_result = bench.close(old_lease, outcome)
     if outcome is DELIVERED:
-        assert again is CompletionStatus.EVIDENCE
+        assert close_result is CompletionStatus.EVIDENCE
     else:
-        assert again is CompletionStatus.ALREADY
-        assert bench.everything(made.seq) == before
+        assert close_result is CompletionStatus.ALREADY
+        assert bench.everything(job.seq) == before
 
 
 @pytest.mark.promise("late-delivered-waiting")
 def test_a_late_delivered_under_the_latest_fence_is_accepted_while_the_row_waits(bench: Bench) -> None:
-    made = bench.enqueue()
+    job = bench.enqueue()
     lease = bench.lease()
     bench.lose(lease)
-    assert bench.standing(made.seq) is Disposition.WAITING
+    assert bench.standing(job.seq) is Disposition.WAITING
     assert bench.close(lease, DELIVERED) is CompletionStatus.LATE_ACCEPTED
-    state = bench.state(made.seq)
+    state = bench.state(job.seq)
     assert (state.disposition, state.attempt, state.fence) == (Disposition.DELIVERED, 1, 1)
-    assert bench.outcomes(made.seq) == [("unknown", "worker_lost")], "what was recorded stays"
-    assert bench.kinds(made.seq) == ["late_delivered"]
+    assert bench.outcomes(job.seq) == [("unknown", "worker_lost")], "what was recorded stays"
+    assert bench.kinds(job.seq) == ["late_delivered"]
     bench.advance(LEASE)
     assert bench.reserve() == []
 
 
 @pytest.mark.promise("late-same-outcome")
-def test_a_late_success_accepted_is_then_already_done(bench: Bench) -> None:
-    made = bench.enqueue()
+def test_repeating_an_accepted_late_success_is_idempotent(bench: Bench) -> None:
+    job = bench.enqueue()
     lease = bench.lease()
     bench.lose(lease)
     bench.close(lease, DELIVERED)
-    before = bench.everything(made.seq)
+    before = bench.everything(job.seq)
     assert bench.close(lease, DELIVERED) is CompletionStatus.ALREADY
-    assert bench.everything(made.seq) == before
+    assert bench.everything(job.seq) == before
 
 
 @pytest.mark.promise("late-delivered-waiting")
-def test_a_late_no_op_is_accepted_as_one(bench: Bench) -> None:
-    made = bench.enqueue()
+def test_late_no_op_is_accepted_as_a_no_op(bench: Bench) -> None:
+    job = bench.enqueue()
     lease = bench.lease()
     bench.lose(lease)
     assert bench.close(lease, NO_OP) is CompletionStatus.LATE_ACCEPTED
-    assert bench.standing(made.seq) is Disposition.NO_OP
+    assert bench.standing(job.seq) is Disposition.NO_OP
 
 
 @pytest.mark.promise("deferred-current-fence")
 @pytest.mark.parametrize("outcome", [RETRYABLE, PERMANENT, INTERRUPTED, OWN_FAULT])
-def test_a_late_failure_is_evidence_and_moves_nothing(bench: Bench, outcome: Outcome) -> None:
+def test_late_failure_is_recorded_without_changing_state(bench: Bench, outcome: Outcome) -> None:
     """The reaper has decided: no second retry, no refund, no dead letter."""
-    made = bench.enqueue()
+    job = bench.enqueue()
     lease = bench.lease()
     bench.lose(lease)
-    before = bench.everything(made.seq)
+    before = bench.everything(job.seq)
     assert bench.close(lease, outcome) is CompletionStatus.EVIDENCE
-    assert bench.everything(made.seq)[:3] == before[:3]
-    (entry,) = bench.transitions(made.seq)
+    assert bench.everything(job.seq)[:3] == before[:3]
+    (entry,) = bench.transitions(job.seq)
     assert (entry.kind, entry.fence) == (f"evidence_{outcome.kind}", 1)
     assert entry.category == outcome.category
     assert bench.close(lease, outcome) is CompletionStatus.ALREADY
-    assert len(bench.transitions(made.seq)) == 1
+    assert len(bench.transitions(job.seq)) == 1
 
 
 @pytest.mark.promise("late-old-fence", "ledger-conformance", "postgres-fenced")
 @pytest.mark.parametrize("outcome", ANY)
-def test_a_stale_fence_changes_no_disposition(bench: Bench, outcome: Outcome) -> None:
-    made = bench.enqueue()
-    old = bench.lease()
-    bench.lose(old)
-    bench.until_due(made.seq)
+def test_stale_fencing_token_does_not_change_state(bench: Bench, outcome: Outcome) -> None:
+    job = bench.enqueue()
+    old_lease = bench.lease()
+    bench.lose(old_lease)
+    bench.advance_until_due(job.seq)
     current = bench.lease()
-    state = bench.state(made.seq)
-    assert bench.close(old, outcome) in (CompletionStatus.EVIDENCE, CompletionStatus.ALREADY)
-    assert bench.state(made.seq) == state
+    state = bench.state(job.seq)
+    assert bench.close(old_lease, outcome) in (CompletionStatus.EVIDENCE, CompletionStatus.ALREADY)
+    assert bench.state(job.seq) == state
     assert bench.close(current, DELIVERED) is CompletionStatus.APPLIED
-    assert bench.outcomes(made.seq) == [("unknown", "worker_lost"), ("delivered", "ok")]
+    assert bench.outcomes(job.seq) == [("unknown", "worker_lost"), ("delivered", "ok")]
 
 
 @pytest.mark.promise("late-old-fence")
-def test_a_stale_fence_is_evidence_while_the_row_waits(bench: Bench) -> None:
-    made = bench.enqueue()
-    old = bench.lease()
-    bench.lose(old)
-    bench.until_due(made.seq)
+def test_stale_success_is_only_recorded_while_the_delivery_waits(bench: Bench) -> None:
+    job = bench.enqueue()
+    old_lease = bench.lease()
+    bench.lose(old_lease)
+    bench.advance_until_due(job.seq)
     bench.close(bench.lease(), RETRYABLE)
-    assert bench.close(old, DELIVERED) is CompletionStatus.EVIDENCE
-    assert bench.standing(made.seq) is Disposition.WAITING
-    assert bench.kinds(made.seq) == ["evidence_delivered"]
+    assert bench.close(old_lease, DELIVERED) is CompletionStatus.EVIDENCE
+    assert bench.standing(job.seq) is Disposition.WAITING
+    assert bench.kinds(job.seq) == ["evidence_delivered"]
 
 
 @pytest.mark.promise("deferred-current-fence", "late-old-fence")
 @pytest.mark.parametrize("fence", [-1, 0, 2, 99])
-def test_a_fence_that_was_never_given_out_closes_nothing(bench: Bench, fence: int) -> None:
-    made = bench.enqueue()
+def test_fencing_token_that_was_never_issued_closes_nothing(bench: Bench, fence: int) -> None:
+    job = bench.enqueue()
     lease = bench.lease()
-    state = bench.state(made.seq)
+    state = bench.state(job.seq)
     forged = lease._replace(fence=fence)
     assert bench.close(forged, DELIVERED, worker=bench.worker) is CompletionStatus.UNKNOWN_LEASE
     assert bench.close(forged, OWN_FAULT, worker=bench.worker) is CompletionStatus.UNKNOWN_LEASE
-    assert bench.everything(made.seq) == (state, [], [], [])
+    assert bench.everything(job.seq) == (state, [], [], [])
 
 
 @pytest.mark.promise("late-on-dead")
-@pytest.mark.parametrize("end", [PERMANENT, UNKNOWN])
-def test_a_late_delivered_on_a_dead_delivery_is_evidence_and_revives_nothing(bench: Bench, end: Outcome) -> None:
-    made = bench.enqueue(policy=replace(PATIENT, on_unknown=OnUnknown.HOLD))
+@pytest.mark.parametrize("outcome", [PERMANENT, UNKNOWN])
+def test_late_success_on_a_dead_delivery_is_recorded_without_reviving_it(bench: Bench, outcome: Outcome) -> None:
+    job = bench.enqueue(policy=replace(PATIENT, on_unknown=OnUnknown.HOLD))
     lease = bench.lease()
-    bench.close(lease, end)
-    before = bench.everything(made.seq)
+    bench.close(lease, outcome)
+    before = bench.everything(job.seq)
     assert bench.close(lease, DELIVERED) is CompletionStatus.EVIDENCE
-    assert bench.everything(made.seq)[:3] == before[:3]
-    assert bench.standing(made.seq) is Disposition.DEAD
-    assert [(t.kind, t.fence, t.at) for t in bench.transitions(made.seq)] == [("evidence_delivered", 1, START)]
+    assert bench.everything(job.seq)[:3] == before[:3]
+    assert bench.standing(job.seq) is Disposition.DEAD
+    assert [(transition.kind, transition.fence, transition.at) for transition in bench.transitions(job.seq)] == [
+        ("evidence_delivered", 1, START)
+    ]
 
 
 @pytest.mark.promise("late-on-dead")
-def test_a_late_delivered_after_the_last_attempts_worker_was_lost_is_evidence(bench: Bench) -> None:
-    made = bench.enqueue(policy=replace(PATIENT, max_attempts=1))
+def test_late_success_after_a_lost_last_attempt_is_only_recorded(bench: Bench) -> None:
+    job = bench.enqueue(policy=replace(PATIENT, max_attempts=1))
     lease = bench.lease()
     bench.lose(lease)
     assert bench.close(lease, DELIVERED) is CompletionStatus.EVIDENCE
-    assert bench.dead_letter(made.seq).cause == "worker_lost"
+    assert bench.dead_letter(job.seq).cause == "worker_lost"
 
 
 @pytest.mark.promise("delivered-is-final")
-def test_nothing_leaves_delivered_by_a_later_report(bench: Bench) -> None:
-    made = bench.enqueue()
+def test_later_reports_do_not_change_a_delivered_state(bench: Bench) -> None:
+    job = bench.enqueue()
     lease = bench.lease()
     bench.close(lease, DELIVERED)
     for outcome in (RETRYABLE, PERMANENT, NO_OP, UNKNOWN):
         assert bench.close(lease, outcome) is CompletionStatus.EVIDENCE
-    assert bench.standing(made.seq) is Disposition.DELIVERED
-    assert bench.outcomes(made.seq) == [("delivered", "ok")]
+    assert bench.standing(job.seq) is Disposition.DELIVERED
+    assert bench.outcomes(job.seq) == [("delivered", "ok")]
 
 
 # --- extending
@@ -207,22 +209,22 @@ def test_nothing_leaves_delivered_by_a_later_report(bench: Bench) -> None:
 
 @pytest.mark.promise("reaper-fenced", "extend-fenced")
 def test_extending_keeps_a_lease_that_is_held(bench: Bench) -> None:
-    made = bench.enqueue()
+    job = bench.enqueue()
     lease = bench.lease()
     bench.advance(LEASE - SECOND)
     assert bench.extend(lease) == set()
-    assert bench.state(made.seq).leased_until == START + 2 * LEASE - SECOND
+    assert bench.state(job.seq).leased_until == START + 2 * LEASE - SECOND
     bench.advance(LEASE - SECOND)
     assert bench.reap().expired_leases == 0
     assert bench.close(lease, DELIVERED) is CompletionStatus.APPLIED
-    assert bench.attempts(made.seq)[0].flags == 0
+    assert bench.attempts(job.seq)[0].flags == 0
 
 
 def test_a_lease_is_never_shortened(bench: Bench) -> None:
-    made = bench.enqueue()
+    job = bench.enqueue()
     lease = bench.lease()
     bench.extend(lease, lease_us=SECOND)
-    assert bench.state(made.seq).leased_until == START + LEASE
+    assert bench.state(job.seq).leased_until == START + LEASE
 
 
 @pytest.mark.promise("extend-fenced", "postgres-fenced")
@@ -238,17 +240,17 @@ def test_a_lease_is_extended_only_under_its_fence_and_by_its_holder(bench: Bench
 
 
 @pytest.mark.promise("extend-fenced")
-def test_a_lost_lease_is_not_won_back(bench: Bench) -> None:
-    made = bench.enqueue()
+def test_lost_lease_cannot_be_extended(bench: Bench) -> None:
+    job = bench.enqueue()
     lease = bench.lease()
     bench.lose(lease)
-    before = bench.state(made.seq)
-    assert bench.extend(lease) == {made.seq}
-    assert bench.state(made.seq) == before
+    before = bench.state(job.seq)
+    assert bench.extend(lease) == {job.seq}
+    assert bench.state(job.seq) == before
 
 
 @pytest.mark.promise("extend-fenced", "postgres-fenced")
-def test_extending_a_batch_names_exactly_those_that_are_lost(bench: Bench) -> None:
+def test_batch_extend_returns_exactly_the_lost_leases(bench: Bench) -> None:
     bench.enqueue_all([work(f"k{n}") for n in range(4)])
     leases = bench.reserve()
     bench.close(leases[1], DELIVERED)

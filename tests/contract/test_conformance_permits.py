@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.contract.fair_support import JOB, LEASE, Line, destinations, tenants
-from tests.contract.reads_support import BUSY, LEDGERS, OK, SECOND, SHUTDOWN, UNSURE, opened, place
+from tests.contract.fair_support import JOB, LEASE, QueueHarness, destinations, tenants
+from tests.contract.reads_support import BUSY, LEDGERS, OK, SECOND, SHUTDOWN, UNSURE, ledger_location, opened
 
 from redrive.domain.delivery import Lease
 from redrive.domain.gates import GateKind
@@ -19,18 +19,18 @@ from redrive.ledger.opening import open_ledger
 
 
 @pytest.fixture(params=LEDGERS)
-def line(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Line]:
-    with opened(place(request, tmp_path)) as desk:
-        yield Line(desk)
+def queue(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[QueueHarness]:
+    with opened(ledger_location(request, tmp_path)) as harness:
+        yield QueueHarness(harness)
 
 
-def running(line: Line, **of: str) -> int:
+def count_running(queue: QueueHarness, **filters: str) -> int:
     """Unexpired leases of a tenant or a destination."""
-    ((name, value),) = of.items()
-    ((count,),) = line.desk.ask(
+    ((name, value),) = filters.items()
+    ((count,),) = queue.desk.ask(
         "SELECT count(*) FROM @delivery_state s JOIN @delivery d ON d.seq = s.seq"
         f" WHERE s.disposition = 1 AND s.leased_until > ? AND d.{name} = ?",
-        line.desk.now,
+        queue.desk.now,
         value,
     )
     number: int = count
@@ -41,183 +41,192 @@ def running(line: Line, **of: str) -> int:
     ("kind", "name"),
     [(GateKind.ALL, ""), (GateKind.HANDLER, "job"), (GateKind.DESTINATION, "d"), (GateKind.TENANT, "acme")],
 )
-def test_so_many_and_not_one_more(line: Line, kind: GateKind, name: str) -> None:
-    line.add(20, destination="d")
-    line.limit(kind, name, concurrency=3)
-    claimed = line.claim(10)
+def test_concurrency_limit_is_never_exceeded(queue: QueueHarness, kind: GateKind, name: str) -> None:
+    queue.add(20, destination="d")
+    queue.limit(kind, name, concurrency=3)
+    claimed = queue.claim(10)
     assert (len(claimed.leases), claimed.closed, claimed.full) == (3, True, True)
-    assert line.claim(10).leases == []
-    line.end(claimed.leases[:2])
-    assert len(line.claim(10).leases) == 2, "what has ended has given its place back"
+    assert queue.claim(10).leases == []
+    queue.end(claimed.leases[:2])
+    assert len(queue.claim(10).leases) == 2, "what has ended has given its place back"
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_full_limit_hides_nobody(line: Line) -> None:
+def test_saturated_concurrency_limit_does_not_block_other_work(queue: QueueHarness) -> None:
     for number in range(100):
-        line.add(1, tenant=f"t{number}", destination="d")
-    line.limit(GateKind.DESTINATION, "d", concurrency=2)
-    line.add(30, tenant="free")
-    assert destinations(line.claim(20).leases) == {"d": 2, "free": 18}
-    assert destinations(line.claim(20).leases) == {"free": 12}
+        queue.add(1, tenant=f"t{number}", destination="d")
+    queue.limit(GateKind.DESTINATION, "d", concurrency=2)
+    queue.add(30, tenant="free")
+    assert destinations(queue.claim(20).leases) == {"d": 2, "free": 18}
+    assert destinations(queue.claim(20).leases) == {"free": 12}
 
 
-def test_a_claim_that_was_not_kept_back_says_nothing_of_it(line: Line) -> None:
-    line.add(3, destination="d")
-    line.limit(GateKind.DESTINATION, "d", concurrency=5)
-    claimed = line.claim(10)
+def test_claim_below_the_limit_reports_no_throttling(queue: QueueHarness) -> None:
+    queue.add(3, destination="d")
+    queue.limit(GateKind.DESTINATION, "d", concurrency=5)
+    claimed = queue.claim(10)
     assert (len(claimed.leases), claimed.closed, claimed.full, claimed.look_at) == (3, False, False, None)
 
 
-def test_two_limits_hold_together(line: Line) -> None:
+def test_two_limits_hold_together(queue: QueueHarness) -> None:
     for tenant in "ab":
         for destination in ("x", "y"):
-            line.add(10, tenant=tenant, destination=destination)
-    line.limit(GateKind.TENANT, "a", concurrency=3)
-    line.limit(GateKind.DESTINATION, "x", concurrency=4)
-    leases = line.claim(100).leases
+            queue.add(10, tenant=tenant, destination=destination)
+    queue.limit(GateKind.TENANT, "a", concurrency=3)
+    queue.limit(GateKind.DESTINATION, "x", concurrency=4)
+    leases = queue.claim(100).leases
     assert tenants(leases)["a"] == 3
     assert destinations(leases)["x"] == 4
     assert sum(1 for lease in leases if (lease.tenant, lease.destination) == ("b", "y")) == 10
 
 
 @pytest.mark.promise("concurrency-never-one-over")
-def test_a_place_is_taken_over_when_its_lease_runs_out_and_the_late_owner_keeps_nothing(line: Line) -> None:
-    desk = line.desk
-    line.add(5, destination="d")
-    line.limit(GateKind.DESTINATION, "d", concurrency=1)
-    (late,) = line.claim().leases
-    desk.now = late.leased_until - 1
-    assert line.claim().leases == []
-    desk.now = late.leased_until
-    other = desk.register("w2")
-    (taker,) = line.claim(worker=other).leases
-    assert taker.seq != late.seq
-    assert line.extend(late) == {late.seq}, "its place is somebody else's"
-    assert running(line, destination="d") == 1
-    assert line.extend(taker, worker=other) == set()
-    desk.end(late, OK)
-    assert line.claim().leases == [], "and the end of the late one frees no place"
+def test_expired_lease_loses_its_permit_to_the_next_claim(queue: QueueHarness) -> None:
+    harness = queue.desk
+    queue.add(5, destination="d")
+    queue.limit(GateKind.DESTINATION, "d", concurrency=1)
+    (expired_lease,) = queue.claim().leases
+    harness.now = expired_lease.leased_until - 1
+    assert queue.claim().leases == []
+    harness.now = expired_lease.leased_until
+    other_worker = harness.register("w2")
+    (new_lease,) = queue.claim(worker=other_worker).leases
+    assert new_lease.seq != expired_lease.seq
+    assert queue.extend(expired_lease) == {expired_lease.seq}, "its place is somebody else's"
+    assert count_running(queue, destination="d") == 1
+    assert queue.extend(new_lease, worker=other_worker) == set()
+    harness.end(expired_lease, OK)
+    assert queue.claim().leases == [], "and the end of the late one frees no place"
 
 
-def test_a_lease_that_ran_out_and_was_not_taken_over_is_extended_and_counts_again(line: Line) -> None:
-    desk = line.desk
-    line.add(5, destination="d")
-    line.limit(GateKind.DESTINATION, "d", concurrency=1)
-    (late,) = line.claim().leases
-    desk.now = late.leased_until + 1
-    assert line.extend(late) == set()
-    assert line.claim(worker=desk.register("w2")).leases == []
-    assert running(line, destination="d") == 1
+def test_expired_lease_that_kept_its_permit_can_be_extended(queue: QueueHarness) -> None:
+    harness = queue.desk
+    queue.add(5, destination="d")
+    queue.limit(GateKind.DESTINATION, "d", concurrency=1)
+    (expired_lease,) = queue.claim().leases
+    harness.now = expired_lease.leased_until + 1
+    assert queue.extend(expired_lease) == set()
+    assert queue.claim(worker=harness.register("w2")).leases == []
+    assert count_running(queue, destination="d") == 1
 
 
-def test_a_place_is_given_away_only_where_places_are_short(line: Line) -> None:
-    desk = line.desk
-    line.add(5, destination="d")
-    line.limit(GateKind.DESTINATION, "d", concurrency=50)
-    (late,) = line.claim(1).leases
-    desk.now = late.leased_until + 1
-    assert len(line.claim(2).leases) == 2
-    assert line.extend(late) == set()
+def test_expired_permit_is_reassigned_only_at_the_limit(queue: QueueHarness) -> None:
+    harness = queue.desk
+    queue.add(5, destination="d")
+    queue.limit(GateKind.DESTINATION, "d", concurrency=50)
+    (expired_lease,) = queue.claim(1).leases
+    harness.now = expired_lease.leased_until + 1
+    assert len(queue.claim(2).leases) == 2
+    assert queue.extend(expired_lease) == set()
 
 
-def test_a_place_that_was_given_away_returns_with_the_deliverys_next_lease(line: Line) -> None:
-    desk = line.desk
-    (seq,) = line.add(1, destination="d")
-    line.limit(GateKind.DESTINATION, "d", concurrency=1)
-    (late,) = line.claim().leases
-    desk.now = late.leased_until
-    line.claim()
-    desk.reap()
-    ((due,),) = desk.ask("SELECT available_at FROM @delivery_state WHERE seq = ?", seq)
-    desk.now = due
-    desk.change("UPDATE @delivery_state SET stage = 0 WHERE seq = ?", seq)
-    (again,) = line.claim(LaneDemand(1, 1)).leases
-    assert (again.seq, again.fence) == (seq, 2)
-    assert line.extend(again) == set()
-    desk.now = desk.now + 2 * LEASE
-    assert line.extend(again) == set(), "nobody has taken it over"
+def test_delivery_that_lost_its_permit_gets_one_with_its_next_lease(queue: QueueHarness) -> None:
+    harness = queue.desk
+    (seq,) = queue.add(1, destination="d")
+    queue.limit(GateKind.DESTINATION, "d", concurrency=1)
+    (expired_lease,) = queue.claim().leases
+    harness.now = expired_lease.leased_until
+    queue.claim()
+    harness.reap()
+    ((due,),) = harness.ask("SELECT available_at FROM @delivery_state WHERE seq = ?", seq)
+    harness.now = due
+    harness.change("UPDATE @delivery_state SET stage = 0 WHERE seq = ?", seq)
+    (next_lease,) = queue.claim(LaneDemand(1, 1)).leases
+    assert (next_lease.seq, next_lease.fence) == (seq, 2)
+    assert queue.extend(next_lease) == set()
+    harness.now = harness.now + 2 * LEASE
+    assert queue.extend(next_lease) == set(), "nobody has taken it over"
 
 
-def test_leases_without_a_limit_have_no_permits(line: Line) -> None:
-    line.add(5)
-    line.limit(GateKind.TENANT, "acme", rate="100/s")
-    line.claim(5)
-    assert line.desk.ask("SELECT count(*) FROM @permit") == [(0,)]
+def test_leases_without_a_limit_have_no_permits(queue: QueueHarness) -> None:
+    queue.add(5)
+    queue.limit(GateKind.TENANT, "acme", rate="100/s")
+    queue.claim(5)
+    assert queue.desk.ask("SELECT count(*) FROM @permit") == [(0,)]
 
 
 @pytest.mark.full_except("sqlite")
-def test_permits_of_ended_leases_do_not_pile_up(line: Line) -> None:
-    line.add(200)
-    line.limit(GateKind.TENANT, "acme", concurrency=10)
+def test_permits_of_ended_leases_do_not_pile_up(queue: QueueHarness) -> None:
+    queue.add(200)
+    queue.limit(GateKind.TENANT, "acme", concurrency=10)
     for _ in range(40):
-        line.take(5)
-    ((count,),) = line.desk.ask("SELECT count(*) FROM @permit")
+        queue.take(5)
+    ((count,),) = queue.desk.ask("SELECT count(*) FROM @permit")
     assert count <= 15
 
 
 @pytest.mark.promise("concurrency-never-one-over")
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.full_except("sqlite-1")
-def test_never_one_over_whatever_happens(line: Line, seed: int) -> None:
+def test_concurrency_limit_holds_under_random_operations(queue: QueueHarness, seed: int) -> None:
     """Claims from three processes, ends, lost workers, late extensions, the reaper, time."""
-    desk, rng = line.desk, random.Random(seed)
+    harness, rng = queue.desk, random.Random(seed)
     for number in range(4):
-        line.add(40, tenant=f"t{number}", destination=f"d{number % 2}")
-    limit, tight = rng.randrange(1, 8), rng.randrange(1, 4)
-    line.limit(GateKind.DESTINATION, "d0", concurrency=limit)
-    line.limit(GateKind.TENANT, "t0", concurrency=tight)
-    ledgers = [desk.ledger, desk.ledger, open_ledger(desk.url, "test", desk.clock)]
-    workers = [desk.worker, desk.register("w2"), desk.register("w3")]
-    held: list[tuple[Lease, int]] = []
-    most = claims = 0
+        queue.add(40, tenant=f"t{number}", destination=f"d{number % 2}")
+    limit, tenant_limit = rng.randrange(1, 8), rng.randrange(1, 4)
+    queue.limit(GateKind.DESTINATION, "d0", concurrency=limit)
+    queue.limit(GateKind.TENANT, "t0", concurrency=tenant_limit)
+    ledgers = [harness.ledger, harness.ledger, open_ledger(harness.url, "test", harness.clock)]
+    workers = [harness.worker, harness.register("w2"), harness.register("w3")]
+    held_leases: list[tuple[Lease, int]] = []
+    peak = claims = 0
     for _ in range(150):
-        desk.pass_time(rng.choice((0, 1000, SECOND, 5 * SECOND, 12 * SECOND)))
-        who = rng.randrange(3)
-        act = rng.randrange(6)
-        if act <= 2:
+        harness.pass_time(rng.choice((0, 1000, SECOND, 5 * SECOND, 12 * SECOND)))
+        worker_index = rng.randrange(3)
+        action = rng.randrange(6)
+        if action <= 2:
             lease_us = rng.choice((4, 10, 30)) * SECOND
-            claimed = line.claim(
-                LaneDemand(rng.randrange(1, 9), 2), worker=workers[who], ledger=ledgers[who], lease_us=lease_us
+            claimed = queue.claim(
+                LaneDemand(rng.randrange(1, 9), 2),
+                worker=workers[worker_index],
+                ledger=ledgers[worker_index],
+                lease_us=lease_us,
             )
-            held += [(lease, who) for lease in claimed.leases]
+            held_leases += [(lease, worker_index) for lease in claimed.leases]
             claims += len(claimed.leases)
-        elif act == 3 and held:
-            lease, who = held.pop(rng.randrange(len(held)))
-            closing = desk.closing(lease, rng.choice((OK, BUSY, UNSURE, SHUTDOWN)))
-            asyncio.run(ledgers[who].close_attempts(workers[who], [closing]))
-        elif act == 4 and held:
-            lease, who = rng.choice(held)
-            line.extend(lease, worker=workers[who], lease_us=rng.choice((4, 20)) * SECOND)
-        elif act == 5 and rng.random() < 0.3:
-            desk.reap()
-            desk.change("UPDATE @delivery_state SET stage = 1 WHERE stage = 2 AND disposition = 0")
-        now_running = running(line, destination="d0")
+        elif action == 3 and held_leases:
+            lease, worker_index = held_leases.pop(rng.randrange(len(held_leases)))
+            closing = harness.closing(lease, rng.choice((OK, BUSY, UNSURE, SHUTDOWN)))
+            asyncio.run(ledgers[worker_index].close_attempts(workers[worker_index], [closing]))
+        elif action == 4 and held_leases:
+            lease, worker_index = rng.choice(held_leases)
+            queue.extend(lease, worker=workers[worker_index], lease_us=rng.choice((4, 20)) * SECOND)
+        elif action == 5 and rng.random() < 0.3:
+            harness.reap()
+            harness.change("UPDATE @delivery_state SET stage = 1 WHERE stage = 2 AND disposition = 0")
+        now_running = count_running(queue, destination="d0")
         assert now_running <= limit
-        assert running(line, tenant="t0") <= tight
-        most = max(most, now_running)
+        assert count_running(queue, tenant="t0") <= tenant_limit
+        peak = max(peak, now_running)
     ledgers[2].close()
-    assert most == limit, "and it is used"
+    assert peak == limit, "and it is used"
     assert claims > 20
 
 
 @pytest.mark.promise("concurrency-never-one-over")
 @pytest.mark.full_except("sqlite")
-def test_never_one_over_with_claims_at_the_same_time(line: Line) -> None:
+def test_concurrency_limit_holds_under_concurrent_claims(queue: QueueHarness) -> None:
     """Eight claimers through two processes, at once."""
-    desk = line.desk
+    harness = queue.desk
     for number in range(5):
-        line.add(40, tenant=f"t{number}", destination="d")
-    line.limit(GateKind.DESTINATION, "d", concurrency=7)
-    other = open_ledger(desk.url, "test", desk.clock)
-    by = [(desk.ledger if n % 2 else other, desk.register(f"c{n}")) for n in range(8)]
+        queue.add(40, tenant=f"t{number}", destination="d")
+    queue.limit(GateKind.DESTINATION, "d", concurrency=7)
+    other_ledger = open_ledger(harness.url, "test", harness.clock)
+    claimers = [(harness.ledger if n % 2 else other_ledger, harness.register(f"c{n}")) for n in range(8)]
 
-    async def once() -> list[tuple[Any, int, Lease]]:
-        claims = await asyncio.gather(*(ledger.claim(worker, [JOB], LaneDemand(3), LEASE) for ledger, worker in by))
-        return [(ledger, worker, one) for (ledger, worker), c in zip(by, claims, strict=True) for one in c.leases]
+    async def claim_concurrently() -> list[tuple[Any, int, Lease]]:
+        claims = await asyncio.gather(
+            *(ledger.claim(worker, [JOB], LaneDemand(3), LEASE) for ledger, worker in claimers)
+        )
+        return [
+            (ledger, worker, claimed_lease)
+            for (ledger, worker), claim in zip(claimers, claims, strict=True)
+            for claimed_lease in claim.leases
+        ]
 
     for _ in range(8):
-        got = asyncio.run(once())
-        assert len(got) <= 7
-        assert running(line, destination="d") == len(got)
-        line.end(lease for _, _, lease in got)
-    other.close()
+        granted = asyncio.run(claim_concurrently())
+        assert len(granted) <= 7
+        assert count_running(queue, destination="d") == len(granted)
+        queue.end(lease for _, _, lease in granted)
+    other_ledger.close()

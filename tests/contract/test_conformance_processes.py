@@ -13,46 +13,46 @@ from redrive.domain.ports import LaneDemand
 
 
 @pytest.mark.full_except("sqlite")
-def test_fifty_coroutines_each_get_their_own_answer(bench: Bench) -> None:
+def test_fifty_concurrent_enqueues_each_get_their_own_result(bench: Bench) -> None:
     batches = bench.together(
         *(bench.ledger.accept([work(f"k{n}"), work("shared")], "library", "p", False) for n in range(50))
     )
-    assert [own.decided for own, _ in batches] == [AcceptResult.CREATED] * 50
-    assert [shared.decided for _, shared in batches].count(AcceptResult.CREATED) == 1
-    assert [own.delivery_id for own, _ in batches] == [work(f"k{n}").delivery_id for n in range(50)]
+    assert [own_job.decided for own_job, _ in batches] == [AcceptResult.CREATED] * 50
+    assert [shared_job.decided for _, shared_job in batches].count(AcceptResult.CREATED) == 1
+    assert [own_job.delivery_id for own_job, _ in batches] == [work(f"k{n}").delivery_id for n in range(50)]
 
 
 @pytest.mark.promise("ledger-durable")
 @pytest.mark.full_except("sqlite", "postgres")
-def test_an_answer_is_durable_when_it_arrives(bench: Bench) -> None:
+def test_write_is_visible_to_other_processes_when_it_returns(bench: Bench) -> None:
     """Another process sees each write as soon as the writer has its answer."""
-    other = bench.host()
+    other_host = bench.host()
 
-    async def write_and_look(number: int) -> None:
-        (made,) = await bench.ledger.accept([work(f"k{number}")], "library", "p", False)
-        assert (await other.ledger.state(made.seq)).max_attempts  # another of these may have reserved it already
+    async def write_and_verify(number: int) -> None:
+        (job,) = await bench.ledger.accept([work(f"k{number}")], "library", "p", False)
+        assert (await other_host.ledger.state(job.seq)).max_attempts  # another of these may have reserved it already
         (lease,) = (await bench.ledger.claim(bench.worker, [JOB], LaneDemand(1), LEASE)).leases
-        assert (await other.ledger.state(lease.seq)).fence == lease.fence
+        assert (await other_host.ledger.state(lease.seq)).fence == lease.fence
         await bench.ledger.close_attempts(bench.worker, [bench.closing(lease, DELIVERED)])
-        assert (await other.ledger.state(lease.seq)).disposition is Disposition.DELIVERED
+        assert (await other_host.ledger.state(lease.seq)).disposition is Disposition.DELIVERED
 
-    bench.together(*(write_and_look(number) for number in range(12)))
+    bench.together(*(write_and_verify(number) for number in range(12)))
 
 
-def test_a_wait_that_is_given_up_undoes_nothing(bench: Bench) -> None:
-    async def give_up() -> list[Lease]:
-        doing = asyncio.ensure_future(bench.ledger.accept([work("k")], "library", "p", False))
+def test_cancelling_the_caller_does_not_undo_an_enqueue(bench: Bench) -> None:
+    async def cancel_then_claim() -> list[Lease]:
+        enqueue_task = asyncio.ensure_future(bench.ledger.accept([work("k")], "library", "p", False))
         await asyncio.sleep(0)
-        doing.cancel()
-        await asyncio.wait([doing])
+        enqueue_task.cancel()
+        await asyncio.wait([enqueue_task])
         # Nobody waits for it any more, so that nothing says when it is done.
-        end = asyncio.get_running_loop().time() + 10
+        deadline = asyncio.get_running_loop().time() + 10
         while not (leases := (await bench.ledger.claim(bench.worker, [JOB], LaneDemand(1), LEASE)).leases):
-            assert asyncio.get_running_loop().time() < end
+            assert asyncio.get_running_loop().time() < deadline
             await asyncio.sleep(0.002)
         return leases
 
-    (lease,) = bench.run(give_up())
+    (lease,) = bench.run(cancel_then_claim())
     assert lease.delivery_id == work("k").delivery_id
 
 

@@ -18,40 +18,40 @@ CHARGED = {**RESERVED, "attempt": 2, "fence": 2, "started_at": START + 3600 * SE
 ENDED: dict[str, int | None] = {"leased_by": None, "leased_until": None, "started_at": None}
 
 
-def placed(bench: Bench, where: Disposition) -> int:
-    """A delivery that stands ``where``; never its first attempt, so that there is something to go back to."""
+def create_in_state(bench: Bench, disposition: Disposition) -> int:
+    """A delivery that stands ``disposition``; never its first attempt, so that there is something to go back to."""
     seq = bench.enqueue().seq
-    if where is Disposition.CANCELLED:
+    if disposition is Disposition.CANCELLED:
         bench.cancel(seq)
         return seq
     bench.close(bench.lease(), RETRYABLE)
-    if where is Disposition.WAITING:
+    if disposition is Disposition.WAITING:
         return seq
-    bench.until_due(seq)
+    bench.advance_until_due(seq)
     lease = bench.lease()
-    end = {Disposition.DELIVERED: DELIVERED, Disposition.NO_OP: NO_OP, Disposition.DEAD: PERMANENT}.get(where)
-    if end is not None:
-        bench.close(lease, end)
-    assert bench.standing(seq) is where
+    outcome = {Disposition.DELIVERED: DELIVERED, Disposition.NO_OP: NO_OP, Disposition.DEAD: PERMANENT}.get(disposition)
+    if outcome is not None:
+        bench.close(lease, outcome)
+    assert bench.standing(seq) is disposition
     return seq
 
 
-Placed = Callable[[Disposition], tuple[Bench, int]]
+DeliveryFactory = Callable[[Disposition], tuple[Bench, int]]
 
 
 @pytest.fixture(scope="module")
-def standing(shared_ledger: Factory, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Placed]:
+def delivery_in_state(shared_ledger: Factory, tmp_path_factory: pytest.TempPathFactory) -> Iterator[DeliveryFactory]:
     """A delivery for each disposition, in ledgers of their own. A refusal changes nothing: all tests share them."""
-    made: dict[Disposition, tuple[Bench, int]] = {}
+    cache: dict[Disposition, tuple[Bench, int]] = {}
 
-    def at(where: Disposition) -> tuple[Bench, int]:
-        if where not in made:
+    def get_or_create(disposition: Disposition) -> tuple[Bench, int]:
+        if disposition not in cache:
             bench = Bench(shared_ledger, tmp_path_factory.mktemp("ledger"))
-            made[where] = bench, placed(bench, where)
-        return made[where]
+            cache[disposition] = bench, create_in_state(bench, disposition)
+        return cache[disposition]
 
-    yield at
-    for bench, _ in made.values():
+    yield get_or_create
+    for bench, _ in cache.values():
         bench.shut()
 
 
@@ -59,7 +59,7 @@ def standing(shared_ledger: Factory, tmp_path_factory: pytest.TempPathFactory) -
     "budget-check-constraint", "dead-is-final", "ledger-legal-dispositions", "fence-grows", "contract-on-postgresql"
 )
 @pytest.mark.parametrize(
-    ("where", "change"),
+    ("disposition", "change"),
     [
         pytest.param(Disposition.WAITING, {"attempt": 4}, id="attempt-above-max"),
         pytest.param(Disposition.LEASED, {"attempt": 4}, id="attempt-above-max-while-leased"),
@@ -111,17 +111,17 @@ def standing(shared_ledger: Factory, tmp_path_factory: pytest.TempPathFactory) -
     ],
 )
 def test_an_illegal_change_of_a_delivery_is_refused(
-    standing: Placed, where: Disposition, change: dict[str, int | None]
+    delivery_in_state: DeliveryFactory, disposition: Disposition, change: dict[str, int | None]
 ) -> None:
-    bench, seq = standing(where)
+    bench, seq = delivery_in_state(disposition)
     before = bench.everything(seq)
     with pytest.raises(Refused):
         bench.force(seq, **change)
     assert bench.everything(seq) == before
 
 
-def test_the_reservation_that_the_refused_ones_differ_from_is_legal(bench: Bench) -> None:
-    seq = placed(bench, Disposition.WAITING)
+def test_valid_lease_update_is_accepted(bench: Bench) -> None:
+    seq = create_in_state(bench, Disposition.WAITING)
     bench.force(seq, **CHARGED)
     assert bench.standing(seq) is Disposition.LEASED
 
@@ -129,8 +129,8 @@ def test_the_reservation_that_the_refused_ones_differ_from_is_legal(bench: Bench
 @pytest.mark.promise("delivered-is-final", "ledger-legal-dispositions")
 @pytest.mark.parametrize("final", [Disposition.DELIVERED, Disposition.NO_OP, Disposition.CANCELLED])
 @pytest.mark.parametrize("target", [WAITING, LEASED, DONE, NOTHING, DEAD, CANCELLED])
-def test_nothing_leaves_a_final_disposition(standing: Placed, final: Disposition, target: int) -> None:
-    bench, seq = standing(final)
+def test_final_state_cannot_be_changed(delivery_in_state: DeliveryFactory, final: Disposition, target: int) -> None:
+    bench, seq = delivery_in_state(final)
     change: dict[str, int | None] = {"disposition": target}
     if target == LEASED:
         state = bench.state(seq)
@@ -142,8 +142,8 @@ def test_nothing_leaves_a_final_disposition(standing: Placed, final: Disposition
 
 @pytest.mark.promise("dead-is-final", "ledger-legal-dispositions")
 @pytest.mark.parametrize("target", [LEASED, DONE, NOTHING, DEAD, CANCELLED])
-def test_dead_is_left_only_for_waiting(standing: Placed, target: int) -> None:
-    bench, seq = standing(Disposition.DEAD)
+def test_dead_delivery_can_only_move_to_waiting(delivery_in_state: DeliveryFactory, target: int) -> None:
+    bench, seq = delivery_in_state(Disposition.DEAD)
     change: dict[str, int | None] = {"disposition": target, "generation": 1, "attempt": 0}
     if target == LEASED:
         change |= {**RESERVED, "attempt": 1, "fence": 3}
@@ -152,14 +152,14 @@ def test_dead_is_left_only_for_waiting(standing: Placed, target: int) -> None:
 
 
 @pytest.mark.promise("dead-is-final")
-def test_a_new_generation_with_its_own_budget_is_the_one_way_out_of_dead(bench: Bench) -> None:
-    seq = placed(bench, Disposition.DEAD)
+def test_new_generation_revives_a_dead_delivery_with_its_own_budget(bench: Bench) -> None:
+    seq = create_in_state(bench, Disposition.DEAD)
     bench.force(seq, disposition=WAITING, generation=1, attempt=0, max_attempts=1, lane=2)
     lease = bench.lease()
     assert (lease.generation, lease.attempt, lease.fence) == (1, 1, 3)
     bench.close(lease, RETRYABLE)
-    assert [letter.generation for letter in bench.dead_letters(seq)] == [0, 1]
-    assert [(a.generation, a.number) for a in bench.attempts(seq)] == [(0, 1), (0, 2), (1, 1)]
+    assert [dead_letter.generation for dead_letter in bench.dead_letters(seq)] == [0, 1]
+    assert [(attempt.generation, attempt.number) for attempt in bench.attempts(seq)] == [(0, 1), (0, 2), (1, 1)]
 
 
 ENTRIES = {
@@ -174,9 +174,9 @@ ENTRIES = {
 }
 
 
-def with_entries(bench: Bench) -> None:
+def populate_append_only_tables(bench: Bench) -> None:
     """At least one row in each append-only table."""
-    placed(bench, Disposition.DEAD)
+    create_in_state(bench, Disposition.DEAD)
     bench.enqueue()
     bench.publish(event(), ["dst_1"])
     bench.hold("dst_1")
@@ -185,7 +185,7 @@ def with_entries(bench: Bench) -> None:
 @pytest.mark.promise("ledger-append-only")
 @pytest.mark.parametrize("table", ENTRIES)
 def test_an_entry_cannot_be_rewritten(bench: Bench, table: str) -> None:
-    with_entries(bench)
+    populate_append_only_tables(bench)
     with pytest.raises(Refused):
         bench.run(bench.ledger.rewrite(table, ENTRIES[table]))
 
@@ -194,7 +194,7 @@ def test_an_entry_cannot_be_rewritten(bench: Bench, table: str) -> None:
 @pytest.mark.parametrize("table", [*ENTRIES, "delivery_state"])
 @pytest.mark.full_except("sqlite", "postgres-delivery")
 def test_an_entry_cannot_be_deleted(bench: Bench, table: str) -> None:
-    with_entries(bench)
+    populate_append_only_tables(bench)
     before = bench.rows(table)
     with pytest.raises(Refused):
         bench.run(bench.ledger.erase(table))
@@ -207,7 +207,7 @@ def test_an_entry_cannot_be_deleted(bench: Bench, table: str) -> None:
     ["generation", "handler", "tenant", "destination", "category", "attempts", "first_at", "last_at", "ambiguous",
      "policy_version", "died_at"],
 )  # fmt: skip
-def test_a_dead_letters_evidence_cannot_be_changed(standing: Placed, column: str) -> None:
-    bench, _ = standing(Disposition.DEAD)
+def test_a_dead_letters_evidence_cannot_be_changed(delivery_in_state: DeliveryFactory, column: str) -> None:
+    bench, _ = delivery_in_state(Disposition.DEAD)
     with pytest.raises(Refused):
         bench.run(bench.ledger.rewrite("dead_letter", column))

@@ -14,10 +14,10 @@ from redrive.domain.units import DAY, HOUR, SECOND
 
 
 @pytest.mark.promise("budget-charged-at-reservation", "ledger-conformance", "contract-on-postgresql")
-def test_a_reservation_charges_the_attempt_and_raises_the_fence(bench: Bench) -> None:
-    made = bench.enqueue()
+def test_reservation_counts_the_attempt_and_increments_the_fencing_token(bench: Bench) -> None:
+    job = bench.enqueue()
     lease = bench.lease()
-    state = bench.state(made.seq)
+    state = bench.state(job.seq)
     assert state.disposition is Disposition.LEASED
     assert (state.attempt, state.fence, state.leased_by) == (1, 1, bench.worker)
     assert (state.started_at, state.leased_until) == (START, START + LEASE)
@@ -28,9 +28,9 @@ def test_a_reservation_charges_the_attempt_and_raises_the_fence(bench: Bench) ->
 @pytest.mark.promise("postgres-pooler")
 def test_a_lease_carries_all_that_its_handler_needs(bench: Bench) -> None:
     item = work("k", scope="shop-4", payload=b"\x00\xff", content_type="application/octet-stream")
-    (made,) = bench.enqueue_all([item])
+    (job,) = bench.enqueue_all([item])
     lease = bench.lease()
-    assert (lease.seq, lease.delivery_id) == (made.seq, item.delivery_id)
+    assert (lease.seq, lease.delivery_id) == (job.seq, item.delivery_id)
     assert (lease.handler, lease.tenant, lease.scope, lease.destination) == ("job", "acme", "shop-4", "dst_1")
     assert (lease.payload, lease.payload_hash) == (b"\x00\xff", item.payload_hash)
     assert (lease.content_type, lease.envelope_version) == ("application/octet-stream", 1)
@@ -51,7 +51,7 @@ def test_nothing_is_reserved_before_it_is_due(bench: Bench) -> None:
 @pytest.mark.promise("retry-not-early")
 def test_a_delay_longer_than_a_lease_is_one_reservation_when_due(bench: Bench) -> None:
     """O-31: the wait is a due time on the ledger; no lease runs during it."""
-    made = bench.enqueue(delay_us=6 * HOUR)
+    job = bench.enqueue(delay_us=6 * HOUR)
     for _ in range(6):
         assert bench.reserve(lease_us=HOUR) == []
         assert not bench.overdue()
@@ -60,7 +60,7 @@ def test_a_delay_longer_than_a_lease_is_one_reservation_when_due(bench: Bench) -
     lease = bench.lease(HOUR)
     assert (lease.fence, lease.leased_until) == (1, START + 7 * HOUR)
     bench.close(lease, DELIVERED)
-    assert len(bench.attempts(made.seq)) == 1
+    assert len(bench.attempts(job.seq)) == 1
 
 
 @pytest.mark.promise("claim-order")
@@ -73,8 +73,8 @@ def test_claims_go_by_priority_then_by_age(bench: Bench) -> None:
     bench.enqueue("high", priority=1)
     bench.advance(3)
     order = ["urgent", "high", "normal-early", "normal-tie", "normal-late", "low"]
-    got = [lease.delivery_id for lease in bench.reserve()]
-    assert got == [identity.delivery_id("job", "acme", key) for key in order]
+    claimed_ids = [lease.delivery_id for lease in bench.reserve()]
+    assert claimed_ids == [identity.delivery_id("job", "acme", key) for key in order]
 
 
 @pytest.mark.promise("claim-order")
@@ -82,27 +82,27 @@ def test_a_retry_waits_its_turn_behind_work_that_was_due_before_it(bench: Bench)
     first = bench.enqueue("first")
     bench.close(bench.lease(), RETRYABLE)
     second = bench.enqueue("second")
-    bench.until_due(first.seq)
+    bench.advance_until_due(first.seq)
     assert [lease.seq for lease in bench.reserve()] == [second.seq, first.seq]
 
 
 @pytest.mark.promise("worker-claims-free-slots")
 def test_a_claim_never_takes_more_than_asked_for(bench: Bench) -> None:
-    other = ("other", 1)
+    other_route = ("other", 1)
     bench.enqueue_all([work(f"a{n}", priority=n % 4) for n in range(20)])
     bench.enqueue_all([work(f"b{n}", handler="other") for n in range(20)])
-    sizes = [len(bench.reserve(limit, routes=[JOB, other])) for limit in (1, 3, 7, 0, 19, 30, 5)]
+    sizes = [len(bench.reserve(limit, routes=[JOB, other_route])) for limit in (1, 3, 7, 0, 19, 30, 5)]
     assert sizes == [1, 3, 7, 0, 19, 10, 0]
 
 
 @pytest.mark.promise("fence-grows")
-def test_what_is_leased_is_not_handed_out_again(bench: Bench) -> None:
+def test_leased_delivery_is_not_claimed_again(bench: Bench) -> None:
     bench.enqueue()
     bench.lease()
-    other = bench.join()
-    assert bench.reserve(worker=other) == []
+    other_worker = bench.join()
+    assert bench.reserve(worker=other_worker) == []
     bench.advance(LEASE + 1)
-    assert bench.reserve(worker=other) == [], "an expired lease goes through the reaper"
+    assert bench.reserve(worker=other_worker) == [], "an expired lease goes through the reaper"
 
 
 @pytest.mark.promise("disabled-parked")
@@ -134,14 +134,14 @@ def test_no_attempt_starts_at_or_past_the_deadline(bench: Bench) -> None:
 @pytest.mark.promise("envelope-unknown-version-left", "deploy-unknown-left")
 @pytest.mark.parametrize("routes", [[("other", 1)], [("job", 2)], [("job", 0)], []])
 def test_a_worker_never_claims_what_it_cannot_decode(bench: Bench, routes: list[tuple[str, int]]) -> None:
-    made = bench.enqueue()
-    before = bench.everything(made.seq)
+    job = bench.enqueue()
+    before = bench.everything(job.seq)
     assert bench.reserve(routes=routes) == []
-    assert bench.everything(made.seq) == before
+    assert bench.everything(job.seq) == before
 
 
 @pytest.mark.promise("claim-order")
-def test_no_handlers_backlog_keeps_another_from_being_claimed(bench: Bench) -> None:
+def test_one_handlers_backlog_does_not_starve_other_handlers(bench: Bench) -> None:
     routes = [JOB, ("other", 1), ("third", 1)]
     bench.enqueue_all([work(f"a{n}") for n in range(50)])
     bench.enqueue_all([work("b", handler="other"), work("c", handler="third", priority=3)])
@@ -153,32 +153,32 @@ def test_no_handlers_backlog_keeps_another_from_being_claimed(bench: Bench) -> N
 def test_two_workers_never_hold_the_same_delivery(bench: Bench) -> None:
     bench.enqueue_all([work(f"k{n}") for n in range(60)])
     hosts = [bench, bench.host(), bench.host()]
-    claims = bench.together(*(host.reserving(7, [JOB], LEASE, host.worker) for _ in range(5) for host in hosts))
-    taken = [lease.seq for claim in claims for lease in claim]
-    assert len(taken) == len(set(taken)) == 60
+    claims = bench.together(*(host.reserve_async(7, [JOB], LEASE, host.worker) for _ in range(5) for host in hosts))
+    claimed_seqs = [lease.seq for claim in claims for lease in claim]
+    assert len(claimed_seqs) == len(set(claimed_seqs)) == 60
 
 
 @pytest.mark.promise("budget-last-attempt", "exhausted-dead-letter", "dead-uses-no-capacity")
 @pytest.mark.full_except("sqlite", "postgres")
-def test_attempt_max_is_the_last_to_start(bench: Bench) -> None:
+def test_no_attempt_starts_after_max_attempts(bench: Bench) -> None:
     """Six of six: five failures schedule a retry each, the sixth ends it."""
-    six = replace(PATIENT, max_attempts=6)
-    made = bench.enqueue(policy=six)
+    policy = replace(PATIENT, max_attempts=6)
+    job = bench.enqueue(policy=policy)
     for number in range(1, 7):
-        bench.until_due(made.seq)
-        assert bench.standing(made.seq) is Disposition.WAITING
+        bench.advance_until_due(job.seq)
+        assert bench.standing(job.seq) is Disposition.WAITING
         lease = bench.lease()
         assert lease.attempt == number
         bench.close(lease, RETRYABLE)
-    letter = bench.dead_letter(made.seq)
-    assert (letter.cause, letter.attempts) == ("attempts_exhausted", 6)
+    dead_letter = bench.dead_letter(job.seq)
+    assert (dead_letter.cause, dead_letter.attempts) == ("attempts_exhausted", 6)
     bench.advance(HOUR)
     assert bench.reserve() == []
-    assert [a.number for a in bench.attempts(made.seq)] == [1, 2, 3, 4, 5, 6]
-    assert [a.fence for a in bench.attempts(made.seq)] == [1, 2, 3, 4, 5, 6]
+    assert [attempt.number for attempt in bench.attempts(job.seq)] == [1, 2, 3, 4, 5, 6]
+    assert [attempt.fence for attempt in bench.attempts(job.seq)] == [1, 2, 3, 4, 5, 6]
 
 
-def test_next_due_is_the_earliest_that_waits_of_any_priority(bench: Bench) -> None:
+def test_next_due_is_the_earliest_waiting_time_across_priorities(bench: Bench) -> None:
     assert bench.next_due() is None
     bench.enqueue("a", delay_us=3 * HOUR)
     assert bench.next_due() == START + 3 * HOUR
@@ -189,7 +189,7 @@ def test_next_due_is_the_earliest_that_waits_of_any_priority(bench: Bench) -> No
     assert bench.next_due(JOB, ("other", 1)) == START + SECOND
 
 
-def test_outstanding_means_leased_or_able_to_be(bench: Bench) -> None:
+def test_outstanding_counts_leased_and_unheld_waiting_work(bench: Bench) -> None:
     def outstanding() -> bool:
         return bench.run(bench.ledger.outstanding([JOB]))
 

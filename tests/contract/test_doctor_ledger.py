@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, Desk, opened, place
-from tests.contract.redrive_support import attempt_all, bury, of, released, stepped
+from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, LedgerHarness, ledger_location, opened
+from tests.contract.redrive_support import attempt_all, create_dead_letters, selection_of, start_replay, step_replay
 
 from redrive import UNIQUE, Policy, Redrive, Retry
 from redrive.doctor import ledger
@@ -31,49 +31,49 @@ def app(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Redrive]:
     """An application whose handler fails for a payload that says so."""
     sqlite = request.param == "sqlite"
     url = f"sqlite:///{tmp_path}/redrive.db" if sqlite else request.getfixturevalue("database")
-    with Redrive(url) as made:
-        made.init()
+    with Redrive(url) as application:
+        application.init()
 
-        @made.handler("pay", policy=QUICK)
+        @application.handler("pay", policy=QUICK)
         def pay(ctx: Any, payload: dict[str, Any]) -> None:
             if payload.get("fails") or (payload.get("late") and ctx.attempt == 1):
                 raise Retry
 
-        yield made
+        yield application
 
 
 @pytest.fixture
 def where(request: pytest.FixtureRequest, tmp_path: Path) -> Path | str:
-    return place(request, tmp_path)
+    return ledger_location(request, tmp_path)
 
 
-def found(app: Redrive) -> list[list[Rule]]:
+def triggered_rules(app: Redrive) -> list[list[Rule]]:
     return [[finding.rule for finding in suspect.findings] for suspect in examine_ledger(app.ledger).suspects]
 
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.full_except("sqlite")
-def test_ordinary_work_is_not_suspected(app: Redrive) -> None:
-    assert found(app) == []
+def test_ordinary_work_has_no_findings(app: Redrive) -> None:
+    assert triggered_rules(app) == []
     for number in range(30):
         app.enqueue("pay", {"order": number, "late": number % 3 == 0, "fails": number == 7}, key=f"order-{number}")
         app.enqueue("pay", {}, key=UNIQUE)
     app.run(until_idle=True)
     report = examine_ledger(app.ledger)
     assert (report.deliveries, report.attempts) == (60, 71)
-    assert found(app) == []
+    assert triggered_rules(app) == []
 
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
 @pytest.mark.full_except("sqlite")
-def test_a_destination_that_asks_to_wait_is_no_loop(where: Path | str) -> None:
-    with opened(where) as desk:
-        (seq,) = desk.publish("order-1", ["billing"])
+def test_rate_limited_retries_are_not_reported_as_a_loop(where: Path | str) -> None:
+    with opened(where) as harness:
+        (seq,) = harness.publish("order-1", ["billing"])
         for _ in range(20):
-            desk.attempt(Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, status=429), seq)
-        desk.attempt(OK, seq)
-        assert examine_ledger(desk.ledger).suspects == ()
+            harness.attempt(Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, status=429), seq)
+        harness.attempt(OK, seq)
+        assert examine_ledger(harness.ledger).suspects == ()
 
 
 @pytest.mark.promise("doctor-on-the-ledger")
@@ -96,76 +96,82 @@ def test_a_replay_of_a_replay_is_found(app: Redrive) -> None:
     job = app.enqueue("pay", {"fails": True}, key="a")
     app.run(until_idle=True)
     for time_ in range(2):
-        assert found(app) == []
+        assert triggered_rules(app) == []
         plan = app.plans.create(Selection(deliveries=(job.delivery_id,)), reason=f"try {time_}")
         app.releases.start(plan.id, attended=True)
         app.releases.step(plan.id)
         app.run(until_idle=True)
         app.releases.step(plan.id)
-    assert found(app) == [[Rule.REPLAY_OF_REPLAY]]
+    assert triggered_rules(app) == [[Rule.REPLAY_OF_REPLAY]]
 
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.full_except("sqlite")
-def test_an_age_that_ends_before_the_next_attempt_is_found(app: Redrive) -> None:
-    short = Policy(max_attempts=5, base="1h", cap="1h", max_age="1m")
-    app.enqueue("pay", {"fails": True}, key="a", policy=short)
+def test_max_age_shorter_than_the_retry_delay_is_reported(app: Redrive) -> None:
+    short_policy = Policy(max_attempts=5, base="1h", cap="1h", max_age="1m")
+    app.enqueue("pay", {"fails": True}, key="a", policy=short_policy)
     app.run(until_idle=True)
-    assert found(app) == [[Rule.AGE_TOO_SHORT]]
+    assert triggered_rules(app) == [[Rule.AGE_TOO_SHORT]]
 
 
-def told(desk: Desk) -> list[tuple[Rule, str, str]]:
+def doctor_findings(harness: LedgerHarness) -> list[tuple[Rule, str, str]]:
     """What is found, with its evidence and what to do."""
-    suspects = examine_ledger(desk.ledger).suspects
-    return [(one.rule, one.evidence, one.advice) for suspect in suspects for one in suspect.findings]
+    suspects = examine_ledger(harness.ledger).suspects
+    return [(finding.rule, finding.evidence, finding.advice) for suspect in suspects for finding in suspect.findings]
 
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
 @pytest.mark.full_except("sqlite")
 def test_retries_that_never_or_only_just_succeed_are_found(where: Path | str) -> None:
-    with opened(where) as desk:
+    with opened(where) as harness:
         for number in range(5):
-            desk.kill([BUSY, BUSY, OK], desk.enqueue(f"just-{number}", destination="slow").seq)
-        assert [(rule, evidence.startswith("5 of 5 ")) for rule, evidence, _ in told(desk)] == [(Rule.ONLY_JUST, True)]
-        desk._subscribe("acme", ["billing"], "order.paid", POLICY, None)
+            harness.kill([BUSY, BUSY, OK], harness.enqueue(f"just-{number}", destination="slow").seq)
+        assert [(rule, evidence.startswith("5 of 5 ")) for rule, evidence, _ in doctor_findings(harness)] == [
+            (Rule.ONLY_JUST, True)
+        ]
+        harness._subscribe("acme", ["billing"], "order.paid", POLICY, None)
         for number in range(5):
-            assert len(told(desk)) == 1
-            desk.kill([BUSY, BUSY, BUSY], desk.publish(f"never-{number}", ["billing"])[0])
-        never = "none of 5 deliveries that were retried succeeded, after 10 retries"
-        assert (Rule.NEVER_SUCCEEDS, never, "redrive destination test billing --tenant acme") in told(desk)
+            assert len(doctor_findings(harness)) == 1
+            harness.kill([BUSY, BUSY, BUSY], harness.publish(f"never-{number}", ["billing"])[0])
+        expected_evidence = "none of 5 deliveries that were retried succeeded, after 10 retries"
+        assert (
+            Rule.NEVER_SUCCEEDS,
+            expected_evidence,
+            "redrive destination test billing --tenant acme",
+        ) in doctor_findings(harness)
 
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
 @pytest.mark.full_except("sqlite")
 def test_two_producers_or_schedules_of_the_same_work_are_found(where: Path | str) -> None:
-    with opened(where) as desk:
+    with opened(where) as harness:
         for name in ("nightly", "nightly-old"):
-            desk.change(
+            harness.change(
                 "INSERT INTO @job_schedule (name, timing, handler, worker, decided_at, next_at)"
                 " VALUES (?, 'every 1h', 'job', 1, 0, 0)",
                 name,
             )
         for hour in range(5):
-            assert told(desk) == [] or hour > 2
-            desk.pass_time(HOUR)
+            assert doctor_findings(harness) == [] or hour > 2
+            harness.pass_time(HOUR)
             for name in ("nightly", "nightly-old"):
-                desk.enqueue(f"{name}:{hour}", b'{"due": %d}' % hour, destination="report")
+                harness.enqueue(f"{name}:{hour}", b'{"due": %d}' % hour, destination="report")
             for name in ("a", "b"):
-                desk.enqueue(f"{name}{hour}", b'{"sync": %d}' % hour, destination="sync")
+                harness.enqueue(f"{name}{hour}", b'{"sync": %d}' % hour, destination="sync")
             for _ in range(2):
-                desk.enqueue(f"order-{hour}", b'{"order": %d}' % hour, destination="orders")
+                harness.enqueue(f"order-{hour}", b'{"order": %d}' % hour, destination="orders")
             # Ordinary: the same again later, many alike at once, and work whose payload says nothing.
-            desk.enqueue(f"later-{hour}", b"[1]", destination="later")
+            harness.enqueue(f"later-{hour}", b"[1]", destination="later")
             for number in range(4):
-                desk.enqueue(f"burst-{hour}-{number}", b"[2]", destination="burst")
-                desk.enqueue(f"tick-{hour}-{number}", destination="ticks")
-            desk.pass_time(SECOND * 60)
-            desk.enqueue(f"later-{hour}", b"[1]", destination="later")
-            for lease in desk.reserve(100):
-                desk.end(lease, OK)
-        assert set(told(desk)) == {
+                harness.enqueue(f"burst-{hour}-{number}", b"[2]", destination="burst")
+                harness.enqueue(f"tick-{hour}-{number}", destination="ticks")
+            harness.pass_time(SECOND * 60)
+            harness.enqueue(f"later-{hour}", b"[1]", destination="later")
+            for lease in harness.reserve(100):
+                harness.end(lease, OK)
+        assert set(doctor_findings(harness)) == {
             (
                 Rule.TWO_PRODUCERS,
                 "5 of its runs were started twice at once, by schedules nightly and nightly-old",
@@ -196,89 +202,91 @@ def test_work_that_no_worker_can_handle_is_found(app: Redrive) -> None:
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
 @pytest.mark.full_except("sqlite")
-def test_a_plan_that_nobody_goes_on_with_is_found(where: Path | str) -> None:
-    with opened(where) as desk:
+def test_abandoned_replay_plan_is_reported(where: Path | str) -> None:
+    with opened(where) as harness:
 
-        def stuck() -> list[tuple[str, str]]:
-            found = [(evidence, advice) for rule, evidence, advice in told(desk) if rule is Rule.STUCK_PLAN]
-            return [(evidence.partition(" since")[0].partition(" at 2")[0], advice) for evidence, advice in found]
+        def stuck_plan_findings() -> list[tuple[str, str]]:
+            findings = [
+                (evidence, advice) for rule, evidence, advice in doctor_findings(harness) if rule is Rule.STUCK_PLAN
+            ]
+            return [(evidence.partition(" since")[0].partition(" at 2")[0], advice) for evidence, advice in findings]
 
         for number in range(3):
-            desk.enqueue(f"order-{number}")
-            desk.attempt(REFUSED)
-        plans = Plans(desk.ledger, RecoveryRules(approve_over=1))
+            harness.enqueue(f"order-{number}")
+            harness.attempt(REFUSED)
+        plans = Plans(harness.ledger, RecoveryRules(approve_over=1))
         plan = plans.create(Selection(), reason="mended", actor="ann")
-        assert stuck() == []
-        desk.pass_time(plan.expires_at - plan.created_at - HOUR // 2)
-        assert stuck() == [("awaiting approval", f"redrive plan approve {plan.id} --reason ...")]
+        assert stuck_plan_findings() == []
+        harness.pass_time(plan.expires_at - plan.created_at - HOUR // 2)
+        assert stuck_plan_findings() == [("awaiting approval", f"redrive plan approve {plan.id} --reason ...")]
         plans.approve(plan.id, reason="seen", actor="bob")
-        Releases(desk.ledger).start(plan.id)
-        assert stuck() == []
-        Releases(desk.ledger).halt(plan.id, reason="wrong secret")
-        desk.pass_time(2 * HOUR)
-        assert stuck() == [("its approval expired", "redrive dead count")]
-        Releases(desk.ledger).end(plan.id, reason="planned anew")
-        alone = Plans(desk.ledger).create(Selection(), reason="mended", start=True)
-        Releases(desk.ledger).halt(alone.id, reason="wrong secret")
-        desk.pass_time(2 * HOUR)
-        assert stuck() == [("halted", f"redrive release resume {alone.id} --reason ...")]
-        Releases(desk.ledger).end(alone.id, reason="planned anew")
+        Releases(harness.ledger).start(plan.id)
+        assert stuck_plan_findings() == []
+        Releases(harness.ledger).halt(plan.id, reason="wrong secret")
+        harness.pass_time(2 * HOUR)
+        assert stuck_plan_findings() == [("its approval expired", "redrive dead count")]
+        Releases(harness.ledger).end(plan.id, reason="planned anew")
+        unapproved_plan = Plans(harness.ledger).create(Selection(), reason="mended", start=True)
+        Releases(harness.ledger).halt(unapproved_plan.id, reason="wrong secret")
+        harness.pass_time(2 * HOUR)
+        assert stuck_plan_findings() == [("halted", f"redrive release resume {unapproved_plan.id} --reason ...")]
+        Releases(harness.ledger).end(unapproved_plan.id, reason="planned anew")
         plans.create(
             Selection(DeadLetterFilter(destination="job", generation=0, ambiguous=False)), reason="x", actor="ann"
         )
-        desk.pass_time(3 * HOUR)
-        chosen = "--destination job --not-ambiguous --generation 0"
-        assert stuck() == [("it expired", f"redrive plan create {chosen}")]
-        desk.pass_time(48 * HOUR)
-        assert stuck() == []
+        harness.pass_time(3 * HOUR)
+        filter_flags = "--destination job --not-ambiguous --generation 0"
+        assert stuck_plan_findings() == [("it expired", f"redrive plan create {filter_flags}")]
+        harness.pass_time(48 * HOUR)
+        assert stuck_plan_findings() == []
 
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
 @pytest.mark.full_except("sqlite")
-def test_a_release_that_is_halted_and_resumed_is_no_loop(where: Path | str) -> None:
+def test_halting_and_resuming_a_replay_is_not_reported_as_a_loop(where: Path | str) -> None:
     """Nothing was attempted in between, so nothing was brought back more than once."""
-    with opened(where) as desk:
-        bury(desk, "a", "b")
-        view = released(desk)
+    with opened(where) as harness:
+        create_dead_letters(harness, "a", "b")
+        view = start_replay(harness)
         for _ in range(4):
-            Releases(desk.ledger).halt(view.id, reason="wait")
-            Releases(desk.ledger).resume(view.id, reason="go on")
-            desk.pass_time(SECOND)
-            stepped(desk, view)
-        attempt_all(desk)
-        assert stepped(desk, view).delivered == 2
-        assert examine_ledger(desk.ledger).suspects == ()
+            Releases(harness.ledger).halt(view.id, reason="wait")
+            Releases(harness.ledger).resume(view.id, reason="go on")
+            harness.pass_time(SECOND)
+            step_replay(harness, view)
+        attempt_all(harness)
+        assert step_replay(harness, view).delivered == 2
+        assert examine_ledger(harness.ledger).suspects == ()
 
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
-def test_of_an_expired_plan_only_what_is_dead_still_is_told(where: Path | str) -> None:
-    with opened(where) as desk:
-        one, _ = bury(desk, "a", "b")
-        Plans(desk.ledger).create(Selection(), reason="mended")
-        desk.pass_time(3 * HOUR)
+def test_expired_plan_finding_counts_only_remaining_dead_letters(where: Path | str) -> None:
+    with opened(where) as harness:
+        first, _ = create_dead_letters(harness, "a", "b")
+        Plans(harness.ledger).create(Selection(), reason="mended")
+        harness.pass_time(3 * HOUR)
 
-        def left() -> list[int]:
-            return [found.alike for found in examine_ledger(desk.ledger).suspects]
+        def remaining_counts() -> list[int]:
+            return [suspect.alike for suspect in examine_ledger(harness.ledger).suspects]
 
-        assert left() == [2]
-        for chosen, dead in ((of(one), [1]), (Selection(), [])):
-            released(desk, chosen)
-            attempt_all(desk)
-            assert left() == dead
+        assert remaining_counts() == [2]
+        for selection, expected in ((selection_of(first), [1]), (Selection(), [])):
+            start_replay(harness, selection)
+            attempt_all(harness)
+            assert remaining_counts() == expected
 
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
-def test_more_runs_than_deliveries_are_read(where: Path | str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_doctor_reads_attempts_of_every_generation(where: Path | str, monkeypatch: pytest.MonkeyPatch) -> None:
     """As after two large redrives."""
     monkeypatch.setattr(ledger, "NEWEST", 2)
-    with opened(where) as desk:
+    with opened(where) as harness:
         for key in ("a", "b"):
-            seq = desk.enqueue(key).seq
-            desk.attempt(REFUSED, seq)
+            seq = harness.enqueue(key).seq
+            harness.attempt(REFUSED, seq)
             for _ in range(2):
-                desk.redrive(seq)
-                desk.attempt(REFUSED, seq)
-        assert examine_ledger(desk.ledger).attempts == 6
+                harness.redrive(seq)
+                harness.attempt(REFUSED, seq)
+        assert examine_ledger(harness.ledger).attempts == 6

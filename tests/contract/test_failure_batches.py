@@ -48,7 +48,7 @@ def record(bench, closings):
 
 def test_bulk_and_single_outcomes_leave_the_same_history(bench):
     rng = random.Random(7)
-    seqs = [one.seq for one in bench.enqueue_all([work(str(n), policy=POLICIES[n // 2 % 3]) for n in range(180)])]
+    seqs = [job.seq for job in bench.enqueue_all([work(str(n), policy=POLICIES[n // 2 % 3]) for n in range(180)])]
     twins = dict(zip(seqs[::2], seqs[1::2], strict=True))
     for run_time in (SECOND, 9 * SECOND, SECOND, LEASE + SECOND):
         leases = {lease.seq: lease for lease in bench.reserve(200)}
@@ -68,7 +68,7 @@ def test_bulk_and_single_outcomes_leave_the_same_history(bench):
         bench.advance(15 * SECOND)
     for seq, twin in twins.items():
         assert history(bench, seq) == history(bench, twin)
-    causes = {letter.cause for seq in twins for letter in bench.dead_letters(seq)}
+    causes = {dead_letter.cause for seq in twins for dead_letter in bench.dead_letters(seq)}
     assert causes == {"permanent", "ambiguous", "attempts_exhausted", "age_exhausted"}
 
 
@@ -87,7 +87,7 @@ def test_a_stale_failure_does_not_end_a_newer_lease(bench, outcome):
     bench.enqueue()
     stale = bench.lease()
     bench.lose(stale)
-    bench.until_due(stale.seq)
+    bench.advance_until_due(stale.seq)
     bench.lease()
     before = bench.state(stale.seq)
     assert record(bench, [AttemptCompletion.of(stale, outcome, 0.5, 1)]) == [CompletionStatus.EVIDENCE]

@@ -10,8 +10,8 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.contract.fair_support import Line
-from tests.contract.reads_support import START, Desk
+from tests.contract.fair_support import QueueHarness
+from tests.contract.reads_support import START, LedgerHarness
 from tests.contract.test_breaker import TOO_MANY, report, tally
 
 from redrive.domain.gates import GateKind
@@ -21,71 +21,71 @@ NAMES = ("z", "m", "a")
 
 
 @pytest.fixture
-def line(database: str) -> Iterator[Line]:
-    with closing(Desk(f"{database}?notify=off")) as desk:
-        yield Line(desk)
+def queue(database: str) -> Iterator[QueueHarness]:
+    with closing(LedgerHarness(f"{database}?notify=off")) as harness:
+        yield QueueHarness(harness)
 
 
-def blocking(line: Line, names: Sequence[str] = NAMES[::-1]) -> Callable[[], Any]:
+def blocking(queue: QueueHarness, names: Sequence[str] = NAMES[::-1]) -> Callable[[], Any]:
     """Ends that block several destinations, in this order."""
-    line.add_each({"destination": name, "tenant": name} for name in NAMES)
-    leases = {lease.destination: lease for lease in line.claim().leases}
-    ends = [line.desk.closing(leases[name], TOO_MANY, 0.0) for name in names]
-    return lambda: line.desk.end_all(ends)
+    queue.add_each({"destination": name, "tenant": name} for name in NAMES)
+    leases = {lease.destination: lease for lease in queue.claim().leases}
+    closings = [queue.desk.closing(leases[name], TOO_MANY, 0.0) for name in names]
+    return lambda: queue.desk.end_all(closings)
 
 
-def reporting(line: Line) -> Callable[[], Any]:
+def reporting(queue: QueueHarness) -> Callable[[], Any]:
     """A report of several destinations, the last gate first."""
-    return lambda: report(line, *(tally(0, 1, name=name) for name in NAMES[::-1]))
+    return lambda: report(queue, *(tally(0, 1, name=name) for name in NAMES[::-1]))
 
 
-def waits(conn: psycopg.Connection[Any]) -> None:
+def wait_for_blocked_lock(conn: psycopg.Connection[Any]) -> None:
     """Until somebody waits for a lock."""
-    asked = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
-    end = time.monotonic() + 10
-    with psycopg.connect(conn.info.dsn, autocommit=True) as looks:
-        while not looks.execute(asked).fetchall():
-            assert time.monotonic() < end, "nobody waits"
+    query = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
+    deadline = time.monotonic() + 10
+    with psycopg.connect(conn.info.dsn, autocommit=True) as monitor:
+        while not monitor.execute(query).fetchall():
+            assert time.monotonic() < deadline, "nobody waits"
             time.sleep(0.01)
 
 
 @pytest.mark.promise("reports-lock-as-claims-do")
-@pytest.mark.parametrize("making", [blocking, reporting])
+@pytest.mark.parametrize("make_change", [blocking, reporting])
 @pytest.mark.full_except("blocking")
-def test_who_changes_several_gates_locks_them_in_the_order_in_which_claims_do(
-    line: Line, database: str, making: Callable[[Line], Callable[[], Any]]
+def test_changing_several_gates_locks_them_in_claim_order(
+    queue: QueueHarness, database: str, make_change: Callable[[QueueHarness], Callable[[], Any]]
 ) -> None:
     """In any other they would wait for each other. One that waits for the first gate holds no other."""
-    change = making(line)
+    change = make_change(queue)
     for name in NAMES:
-        line.gate(GateKind.DESTINATION, name, breaker=1, breaker_since=START, breaker_until=START + HOUR)
+        queue.gate(GateKind.DESTINATION, name, breaker=1, breaker_since=START, breaker_until=START + HOUR)
     with ThreadPoolExecutor(1) as threads, psycopg.connect(database) as holder:
         holder.execute("SELECT 1 FROM redrive.gate WHERE name = 'z' FOR UPDATE")
-        changing = threads.submit(change)
+        future = threads.submit(change)
         try:
-            waits(holder)
-            rest = holder.execute("SELECT name FROM redrive.gate WHERE name <> 'z' FOR UPDATE NOWAIT").fetchall()
+            wait_for_blocked_lock(holder)
+            unlocked_rows = holder.execute(
+                "SELECT name FROM redrive.gate WHERE name <> 'z' FOR UPDATE NOWAIT"
+            ).fetchall()
         finally:
             holder.rollback()
-        assert len(rest) == 2
-        changing.result(10)
+        assert len(unlocked_rows) == 2
+        future.result(10)
 
 
 @pytest.mark.promise("reports-lock-as-claims-do")
-def test_who_blocks_several_destinations_for_the_first_time_makes_their_gates_in_one_order(
-    line: Line, database: str
-) -> None:
+def test_blocking_several_new_destinations_inserts_gates_in_a_fixed_order(queue: QueueHarness, database: str) -> None:
     """What a transaction inserts, others may have to wait for too."""
-    change = blocking(line, NAMES)
+    change = blocking(queue, NAMES)
     insert = "INSERT INTO redrive.gate (kind, name) VALUES (2, %s) ON CONFLICT DO NOTHING"
     with ThreadPoolExecutor(1) as threads, psycopg.connect(database) as holder:
         holder.execute(insert, ["a"])
-        changing = threads.submit(change)
+        future = threads.submit(change)
         try:
-            waits(holder)
+            wait_for_blocked_lock(holder)
             holder.execute("SET LOCAL lock_timeout = '200ms'")
             holder.execute(insert, ["z"])
         finally:
             holder.rollback()
-        changing.result(10)
-    assert len(line.desk.ask("SELECT 1 FROM @gate WHERE blocked_until > ?", START)) == 3
+        future.result(10)
+    assert len(queue.desk.ask("SELECT 1 FROM @gate WHERE blocked_until > ?", START)) == 3

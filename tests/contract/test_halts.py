@@ -20,11 +20,20 @@ from tests.contract.reads_support import (
     POLICY,
     REFUSED,
     SHUTDOWN,
-    Desk,
+    LedgerHarness,
+    ledger_location,
     opened,
-    place,
 )
-from tests.contract.redrive_support import FAST, attempt_all, bury, of, printed, released, sound, stepped
+from tests.contract.redrive_support import (
+    FAST,
+    assert_consistent,
+    attempt_all,
+    create_dead_letters,
+    delivery_id_text,
+    selection_of,
+    start_replay,
+    step_replay,
+)
 
 from redrive import Redrive
 from redrive.cli.explain import explain_status
@@ -53,7 +62,7 @@ from redrive.recovery.releases import Releases
 from redrive.webhooks.disabling import AutoDisabler
 
 pytestmark = pytest.mark.promise("redrive-halt-means-halt")
-TOLD = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, status=429)
+RATE_LIMITED = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, status=429)
 DISABLED = Outcome(OutcomeKind.DEFERRED, Category.DESTINATION_DISABLED)
 UNATTEMPTED = """
     SELECT s.seq, r.state FROM @delivery_state s
@@ -70,9 +79,9 @@ STOPS: dict[str, Stop] = {
 
 
 @pytest.fixture(params=LEDGERS)
-def desk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Desk]:
-    with opened(place(request, tmp_path)) as made:
-        yield made
+def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHarness]:
+    with opened(ledger_location(request, tmp_path)) as ledger_harness:
+        yield ledger_harness
 
 
 @pytest.fixture(params=STOPS)
@@ -81,383 +90,389 @@ def stop(request: pytest.FixtureRequest) -> Stop:
 
 
 @pytest.fixture
-def app(desk: Desk) -> Iterator[Redrive]:
+def app(harness: LedgerHarness) -> Iterator[Redrive]:
     """Four webhooks to the registered destination billing are dead."""
-    desk._subscribe("acme", ["billing"], "order.paid", POLICY, None)
+    harness._subscribe("acme", ["billing"], "order.paid", POLICY, None)
     for key in ("a", "b", "c", "d"):
-        desk.attempt(REFUSED, desk.publish(key, ["billing"])[0])
-    with contextlib.closing(Redrive(desk.url, environment="test", clock=desk.clock)) as made:
-        yield made
+        harness.attempt(REFUSED, harness.publish(key, ["billing"])[0])
+    with contextlib.closing(Redrive(harness.url, environment="test", clock=harness.clock)) as application:
+        yield application
 
 
 @pytest.mark.full_except("sqlite")
-def test_what_has_not_begun_is_dead_as_it_was_until_the_release_goes_on(desk: Desk) -> None:
-    bury(desk, *(f"k{n}" for n in range(6)))
-    before = Operations(desk.ledger).dead_letters().items
-    view = released(desk)
-    begun, given_back = desk.reserve(2)
-    releases = Releases(desk.ledger)
+def test_halt_returns_unstarted_deliveries_to_dead_letters_until_resumed(harness: LedgerHarness) -> None:
+    create_dead_letters(harness, *(f"k{n}" for n in range(6)))
+    before = Operations(harness.ledger).dead_letters().items
+    view = start_replay(harness)
+    started_lease, returned_lease = harness.reserve(2)
+    releases = Releases(harness.ledger)
     assert releases.halt(view.id, reason="wrong secret", actor="ann").progress == (6, 2, 0, 0, 0)
-    assert desk.reserve(10) == []
-    sound(desk)
-    desk.end(begun, BUSY)
-    desk.attempt(OK, begun.seq)  # what has been attempted ends as it ends
-    desk.end(given_back, SHUTDOWN)
-    view = stepped(desk, view)
+    assert harness.reserve(10) == []
+    assert_consistent(harness)
+    harness.end(started_lease, BUSY)
+    harness.attempt(OK, started_lease.seq)  # what has been attempted ends as it ends
+    harness.end(returned_lease, SHUTDOWN)
+    view = step_replay(harness, view)
     assert (view.state, view.progress) == (ReplayState.HALTED, (6, 1, 0, 1, 0))
-    states = [item.state for item in Plans(desk.ledger).items(view.id)[0]]
+    states = [item.state for item in Plans(harness.ledger).items(view.id)[0]]
     assert (states.count("to_go"), states.count("delivered")) == (5, 1)
     paged: list[str] = []
-    page, after = Plans(desk.ledger).items(view.id, limit=4)
+    page, after = Plans(harness.ledger).items(view.id, limit=4)
     while page:
         paged += [item.state for item in page]
-        page, after = ([], None) if after is None else Plans(desk.ledger).items(view.id, after=after, limit=4)
+        page, after = ([], None) if after is None else Plans(harness.ledger).items(view.id, after=after, limit=4)
     assert paged == states
-    delivery = printed(given_back.delivery_id)
-    assert Operations(desk.ledger).dead_letters().items == [
-        one for one in before if one.delivery != printed(begun.delivery_id)
+    delivery = delivery_id_text(returned_lease.delivery_id)
+    assert Operations(harness.ledger).dead_letters().items == [
+        dead_letter for dead_letter in before if dead_letter.delivery != delivery_id_text(started_lease.delivery_id)
     ]
-    assert f"{view.id} is halted: wrong secret" in Insight(desk.ledger).why(delivery).text
-    assert Plans(desk.ledger).preview(Selection()).left_out == {"elsewhere": 5}
-    assert Plans(desk.ledger).diff(view.id).gone == {}
-    sound(desk)
+    assert f"{view.id} is halted: wrong secret" in Insight(harness.ledger).why(delivery).text
+    assert Plans(harness.ledger).preview(Selection()).left_out == {"elsewhere": 5}
+    assert Plans(harness.ledger).diff(view.id).gone == {}
+    assert_consistent(harness)
 
     releases.resume(view.id, reason="right after all")
-    stepped(desk, view)
-    desk.pass_time(SECOND)
-    attempt_all(desk)
-    view = stepped(desk, view)
+    step_replay(harness, view)
+    harness.pass_time(SECOND)
+    attempt_all(harness)
+    view = step_replay(harness, view)
     assert (view.state, view.progress) == (ReplayState.DONE, (6, 6, 0, 6, 0))
-    sound(desk)
+    assert_consistent(harness)
 
 
 @pytest.mark.full_except("sqlite")
-def test_what_a_worker_gives_back_afterwards_is_not_claimed_again(desk: Desk, stop: Stop) -> None:
+def test_lease_returned_after_a_halt_is_not_claimed_again(harness: LedgerHarness, stop: Stop) -> None:
     """Before anybody takes the release a step further: the first claim of a worker that starts again finds nothing."""
-    bury(desk, "a", "b")
-    view = released(desk)
-    leases = desk.reserve(2)
-    stop(Releases(desk.ledger), view)
+    create_dead_letters(harness, "a", "b")
+    view = start_replay(harness)
+    leases = harness.reserve(2)
+    stop(Releases(harness.ledger), view)
     for lease in leases:
-        desk.end(lease, SHUTDOWN)
-    desk.pass_time(5 * SECOND)
-    assert desk.reserve(10) == []
-    assert stepped(desk, view).progress == (2, 0, 0, 0, 0)
-    assert len(Operations(desk.ledger).dead_letters().items) == 2
-    sound(desk)
+        harness.end(lease, SHUTDOWN)
+    harness.pass_time(5 * SECOND)
+    assert harness.reserve(10) == []
+    assert step_replay(harness, view).progress == (2, 0, 0, 0, 0)
+    assert len(Operations(harness.ledger).dead_letters().items) == 2
+    assert_consistent(harness)
 
 
 @pytest.mark.full_except("sqlite")
-def test_it_is_in_force_when_it_returns_though_workers_claim_and_give_back_all_the_while(desk: Desk) -> None:
-    bury(desk, *(f"k{n}" for n in range(60)))
-    view = released(desk)
-    begun, over = threading.Event(), threading.Event()
+def test_halt_takes_effect_on_return_despite_concurrent_claims(harness: LedgerHarness) -> None:
+    create_dead_letters(harness, *(f"k{n}" for n in range(60)))
+    view = start_replay(harness)
+    claimed, stop = threading.Event(), threading.Event()
 
     def claim() -> None:
-        while not over.is_set():
-            for lease in desk.reserve(2)[:1]:
-                desk.end(lease, SHUTDOWN)
-                begun.set()
+        while not stop.is_set():
+            for lease in harness.reserve(2)[:1]:
+                harness.end(lease, SHUTDOWN)
+                claimed.set()
 
     workers = [threading.Thread(target=claim) for _ in range(2)]
     for worker in workers:
         worker.start()
     try:
-        assert begun.wait(30)
-        Releases(desk.ledger).halt(view.id, reason="wrong secret")
-        assert [desk.reserve(10) for _ in range(5)] == [[]] * 5
+        assert claimed.wait(30)
+        Releases(harness.ledger).halt(view.id, reason="wrong secret")
+        assert [harness.reserve(10) for _ in range(5)] == [[]] * 5
     finally:
-        over.set()
+        stop.set()
         for worker in workers:
             worker.join()
-    assert desk.ask("SELECT count(*) FROM @delivery_state WHERE disposition = 0") == [(0,)]
-    sound(desk)
+    assert harness.ask("SELECT count(*) FROM @delivery_state WHERE disposition = 0") == [(0,)]
+    assert_consistent(harness)
 
 
-@pytest.mark.parametrize("desk", ["postgres"], indirect=True)  # on SQLite such a transaction has the ledger to itself
+@pytest.mark.parametrize(
+    "harness", ["postgres"], indirect=True
+)  # on SQLite such a transaction has the ledger to itself
 @pytest.mark.full_except("halted-postgres")
-def test_a_handler_that_has_closed_its_delivery_and_not_committed_delays_no_halt(desk: Desk, stop: Stop) -> None:
-    bury(desk, "a", "b", "c")
-    view = released(desk)
-    (lease,) = desk.reserve(1)
-    closed, over = threading.Event(), threading.Event()
+def test_uncommitted_close_in_a_handler_does_not_delay_a_halt(harness: LedgerHarness, stop: Stop) -> None:
+    create_dead_letters(harness, "a", "b", "c")
+    view = start_replay(harness)
+    (lease,) = harness.reserve(1)
+    closed, may_commit = threading.Event(), threading.Event()
 
     def handle(tx: Tx, now: int) -> None:
         """As ``ctx.complete_in`` does in a handler's own transaction."""
-        assert close_held(tx, now, desk.closing(lease, OK)) is CompletionStatus.APPLIED
+        assert close_held(tx, now, harness.closing(lease, OK)) is CompletionStatus.APPLIED
         closed.set()
-        over.wait(30)
+        may_commit.wait(30)
 
-    with ThreadPoolExecutor(1) as aside:
-        handling = aside.submit(desk.ledger.transact_sync, handle, "operator")
+    with ThreadPoolExecutor(1) as pool:
+        future = pool.submit(harness.ledger.transact_sync, handle, "operator")
         try:
             assert closed.wait(10)
-            assert stop(Releases(desk.ledger), view).progress == (3, 1, 0, 0, 0)
-            assert desk.reserve(10) == []
+            assert stop(Releases(harness.ledger), view).progress == (3, 1, 0, 0, 0)
+            assert harness.reserve(10) == []
         finally:
-            over.set()
-        handling.result()
-    assert stepped(desk, view).progress == (3, 1, 0, 1, 0)
-    sound(desk)
+            may_commit.set()
+        future.result()
+    assert step_replay(harness, view).progress == (3, 1, 0, 1, 0)
+    assert_consistent(harness)
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_webhook_does_not_go_out_when_its_destination_comes_back(desk: Desk, app: Redrive, stop: Stop) -> None:
-    view = released(desk)
+def test_stopped_replay_sends_nothing_when_the_destination_is_reenabled(
+    harness: LedgerHarness, app: Redrive, stop: Stop
+) -> None:
+    view = start_replay(harness)
     app.destinations.disable_gone("billing", SECOND)
-    assert stop(Releases(desk.ledger), view).progress == (4, 0, 0, 0, 0)
-    assert len(Operations(desk.ledger).dead_letters().items) == 4
-    desk.pass_time(2 * SECOND)
-    AutoDisabler(desk.ledger, app.destinations, lambda *_: None, after_us=None, probe_us=SECOND).look()
-    assert desk.reserve(10) == [], "nothing is left for a probe to send"
+    assert stop(Releases(harness.ledger), view).progress == (4, 0, 0, 0, 0)
+    assert len(Operations(harness.ledger).dead_letters().items) == 4
+    harness.pass_time(2 * SECOND)
+    AutoDisabler(harness.ledger, app.destinations, lambda *_: None, after_us=None, probe_us=SECOND).look()
+    assert harness.reserve(10) == [], "nothing is left for a probe to send"
     app.destinations.enable("billing", tenant="acme")
-    assert desk.reserve(10) == []
-    assert stepped(desk, view).progress == (4, 0, 0, 0, 0)
-    sound(desk)
+    assert harness.reserve(10) == []
+    assert step_replay(harness, view).progress == (4, 0, 0, 0, 0)
+    assert_consistent(harness)
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_webhook_does_not_go_out_when_its_hold_is_over(desk: Desk, app: Redrive, stop: Stop) -> None:
-    view = released(desk)
-    waiting = [item.delivery or "" for item in Plans(desk.ledger).items(view.id)[0]]
-    pausing, releases = Pausing(desk.ledger), Releases(desk.ledger)
+def test_stopped_replay_skips_a_held_webhook(harness: LedgerHarness, app: Redrive, stop: Stop) -> None:
+    view = start_replay(harness)
+    waiting = [item.delivery or "" for item in Plans(harness.ledger).items(view.id)[0]]
+    pausing, releases = Pausing(harness.ledger), Releases(harness.ledger)
     pausing.hold(waiting[0], reason="look at this one")
     assert stop(releases, view).progress == (4, 0, 1, 0, 0)
-    for act in (pausing.hold, pausing.release):
+    for action in (pausing.hold, pausing.release):
         with pytest.raises(Conflict, match="has already ended as dead"):
-            act(waiting[0], reason="looked")
-    assert desk.reserve(10) == []
-    assert [(one.state, one.why) for one in releases.reasons(view.id)] == [("skipped", "held")]
+            action(waiting[0], reason="looked")
+    assert harness.reserve(10) == []
+    assert [(reason.state, reason.why) for reason in releases.reasons(view.id)] == [("skipped", "held")]
     assert explain_status(app.operations.status()).startswith("idle: no pending deliveries; 4 ")
-    sound(desk)
+    assert_consistent(harness)
 
 
 @pytest.mark.full_except("sqlite")
-def test_what_is_left_of_an_ended_release_is_another_plans(desk: Desk) -> None:
-    bury(desk, *(f"k{n}" for n in range(4)))
-    view = released(desk)
-    desk.attempt(OK)
-    (begun,) = desk.reserve(1)
-    assert Releases(desk.ledger).end(view.id, reason="enough").progress == (4, 2, 0, 0, 0)
-    desk.end(begun, REFUSED)
-    view = stepped(desk, view)
+def test_remainder_of_an_ended_replay_can_be_replayed_by_another_plan(harness: LedgerHarness) -> None:
+    create_dead_letters(harness, *(f"k{n}" for n in range(4)))
+    view = start_replay(harness)
+    harness.attempt(OK)
+    (started_lease,) = harness.reserve(1)
+    assert Releases(harness.ledger).end(view.id, reason="enough").progress == (4, 2, 0, 0, 0)
+    harness.end(started_lease, REFUSED)
+    view = step_replay(harness, view)
     assert (view.state, view.progress, view.progress.to_go) == (ReplayState.ENDED, (4, 2, 0, 1, 1), 2)
-    again = released(desk)
-    attempt_all(desk)
-    assert stepped(desk, again).progress == (3, 3, 0, 3, 0)
-    sound(desk)
+    second_replay = start_replay(harness)
+    attempt_all(harness)
+    assert step_replay(harness, second_replay).progress == (3, 3, 0, 3, 0)
+    assert_consistent(harness)
 
 
 @pytest.mark.promise("replay-report-adds-up")
 @pytest.mark.full_except("sqlite", "postgres-halted")
-def test_what_another_plan_takes_after_a_halt_counts_there_alone(desk: Desk, stop: Stop) -> None:
+def test_deliveries_replayed_by_another_plan_after_a_halt_count_only_there(harness: LedgerHarness, stop: Stop) -> None:
     """Also where the first release learns only afterwards that a worker had given it back."""
-    bury(desk, "a", "b", "c")
-    first = released(desk)
-    leases = desk.reserve(3)
-    stop(Releases(desk.ledger), first)
+    create_dead_letters(harness, "a", "b", "c")
+    first = start_replay(harness)
+    leases = harness.reserve(3)
+    stop(Releases(harness.ledger), first)
     for lease in leases:
-        desk.end(lease, SHUTDOWN)
-    second = released(desk)
+        harness.end(lease, SHUTDOWN)
+    second = start_replay(harness)
     for outcome in (OK, REFUSED):
-        desk.attempt(outcome)
-    assert stepped(desk, first).progress == (3, 0, 0, 0, 0)
-    assert stepped(desk, second).progress == (3, 3, 0, 1, 1)
-    sound(desk)
+        harness.attempt(outcome)
+    assert step_replay(harness, first).progress == (3, 0, 0, 0, 0)
+    assert step_replay(harness, second).progress == (3, 3, 0, 1, 1)
+    assert_consistent(harness)
 
 
-def test_what_was_told_to_wait_has_been_attempted(desk: Desk) -> None:
+def test_rate_limited_delivery_stays_in_progress_after_the_replay_ends(harness: LedgerHarness) -> None:
     """It is under way as after any other answer, though its attempt did not count."""
-    bury(desk, "a", "b")
-    view = released(desk)
-    told = desk.attempt(TOLD)
-    assert Releases(desk.ledger).end(view.id, reason="enough").progress == (2, 1, 0, 0, 0)
-    sound(desk)
-    desk.attempt(OK, told.seq)
-    assert stepped(desk, view).progress == (2, 1, 0, 1, 0)
-    sound(desk)
+    create_dead_letters(harness, "a", "b")
+    view = start_replay(harness)
+    throttled_lease = harness.attempt(RATE_LIMITED)
+    assert Releases(harness.ledger).end(view.id, reason="enough").progress == (2, 1, 0, 0, 0)
+    assert_consistent(harness)
+    harness.attempt(OK, throttled_lease.seq)
+    assert step_replay(harness, view).progress == (2, 1, 0, 1, 0)
+    assert_consistent(harness)
 
 
 @pytest.mark.full_except("sqlite")
-def test_resumed_it_begins_with_a_canary_at_the_new_rate(desk: Desk) -> None:
-    bury(desk, *(f"k{n}" for n in range(60)))
-    releases = Releases(desk.ledger)
-    view = released(desk, pacing=Pacing(rate=Rate(40, SECOND), canary=3))
+def test_resumed_replay_starts_with_a_canary_at_the_new_rate(harness: LedgerHarness) -> None:
+    create_dead_letters(harness, *(f"k{n}" for n in range(60)))
+    releases = Releases(harness.ledger)
+    view = start_replay(harness, pacing=Pacing(rate=Rate(40, SECOND), canary=3))
     while view.progress.delivered < 3:
-        attempt_all(desk)
-        desk.pass_time(SECOND)
-        view = stepped(desk, view)
+        attempt_all(harness)
+        harness.pass_time(SECOND)
+        view = step_replay(harness, view)
     while view.progress.under_way < 20:
-        desk.pass_time(SECOND // 10)
-        view = stepped(desk, view)
+        harness.pass_time(SECOND // 10)
+        view = step_replay(harness, view)
     assert releases.halt(view.id, reason="wrong secret").progress.under_way == 0
     releases.resume(view.id, reason="try", rate=Rate(2, SECOND))
-    assert desk.reserve(100) == []
-    begun = 0
+    assert harness.reserve(100) == []
+    started_count = 0
     for _ in range(5):
-        desk.pass_time(SECOND)
-        stepped(desk, view)
-        begun += len(desk.reserve(100))
-        assert begun <= 3, "the others wait for how these end"
-    assert begun == 3
+        harness.pass_time(SECOND)
+        step_replay(harness, view)
+        started_count += len(harness.reserve(100))
+        assert started_count <= 3, "the others wait for how these end"
+    assert started_count == 3
 
 
 @pytest.mark.promise("redrive-canary")
 @pytest.mark.full_except("sqlite")
-def test_resumed_it_is_judged_by_what_goes_out_from_then_on(desk: Desk) -> None:
+def test_resumed_replay_is_judged_only_by_deliveries_sent_after_resuming(harness: LedgerHarness) -> None:
     """What had begun before the halt neither halts it, nor lets the others follow, nor keeps them back."""
-    bury(desk, *(f"k{n}" for n in range(12)))
-    releases = Releases(desk.ledger)
-    view = released(desk, pacing=replace(FAST, canary=4))
-    earlier = desk.reserve(4)
+    create_dead_letters(harness, *(f"k{n}" for n in range(12)))
+    releases = Releases(harness.ledger)
+    view = start_replay(harness, pacing=replace(FAST, canary=4))
+    earlier_leases = harness.reserve(4)
     releases.halt(view.id, reason="wrong secret")
-    desk.pass_time(SECOND)
+    harness.pass_time(SECOND)
     releases.resume(view.id, reason="right secret now")
-    assert stepped(desk, view).progress == (12, 8, 0, 0, 0)
-    Operations(desk.ledger).cancel(printed(earlier[0].delivery_id), reason="not wanted")
-    for lease, outcome in zip(earlier, (BUSY, OK, REFUSED), strict=False):
-        desk.end(lease, outcome)
-    view = stepped(desk, view)
+    assert step_replay(harness, view).progress == (12, 8, 0, 0, 0)
+    Operations(harness.ledger).cancel(delivery_id_text(earlier_leases[0].delivery_id), reason="not wanted")
+    for lease, outcome in zip(earlier_leases, (BUSY, OK, REFUSED), strict=False):
+        harness.end(lease, outcome)
+    view = step_replay(harness, view)
     assert (view.state, view.progress) == (ReplayState.RELEASING, (12, 7, 1, 1, 1))
-    attempt_all(desk)  # the new canary
-    assert stepped(desk, view).progress == (12, 11, 1, 5, 1), "the fourth of the earlier ones is still under way"
+    attempt_all(harness)  # the new canary
+    assert step_replay(harness, view).progress == (12, 11, 1, 5, 1), "the fourth of the earlier ones is still under way"
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_halt_that_outlasts_their_age_fails_nothing(desk: Desk) -> None:
-    bury(desk, *(f"k{n}" for n in range(5)))
-    view = released(desk)
-    releases = Releases(desk.ledger)
+def test_halt_longer_than_max_age_fails_no_delivery(harness: LedgerHarness) -> None:
+    create_dead_letters(harness, *(f"k{n}" for n in range(5)))
+    view = start_replay(harness)
+    releases = Releases(harness.ledger)
     releases.halt(view.id, reason="weekend")
-    desk.pass_time(2 * HOUR)
-    desk.reap()
+    harness.pass_time(2 * HOUR)
+    harness.reap()
     releases.resume(view.id, reason="monday")
-    desk.reap()
-    stepped(desk, view)
-    attempt_all(desk)
-    view = stepped(desk, view)
+    harness.reap()
+    step_replay(harness, view)
+    attempt_all(harness)
+    view = step_replay(harness, view)
     assert (view.state, view.progress) == (ReplayState.DONE, (5, 5, 0, 5, 0))
-    sound(desk)
+    assert_consistent(harness)
 
 
 @pytest.mark.full_except("sqlite")
-def test_what_a_pause_outlasts_is_skipped_and_has_not_failed(desk: Desk) -> None:
-    bury(desk, "a", "b")
-    view = released(desk)
-    (lease,) = desk.reserve(1)
-    Pausing(desk.ledger).pause(Gate(GateKind.HANDLER, "job"), reason="moving")
-    desk.pass_time(HOUR - 1)
-    desk.end(lease, SHUTDOWN)  # too late to be tried again
-    desk.pass_time(SECOND)
-    desk.reap()
-    view = stepped(desk, view)
+def test_delivery_that_expires_during_a_pause_is_skipped_not_failed(harness: LedgerHarness) -> None:
+    create_dead_letters(harness, "a", "b")
+    view = start_replay(harness)
+    (lease,) = harness.reserve(1)
+    Pausing(harness.ledger).pause(Gate(GateKind.HANDLER, "job"), reason="moving")
+    harness.pass_time(HOUR - 1)
+    harness.end(lease, SHUTDOWN)  # too late to be tried again
+    harness.pass_time(SECOND)
+    harness.reap()
+    view = step_replay(harness, view)
     assert (view.state, view.progress) == (ReplayState.DONE, (2, 0, 2, 0, 0))
-    assert [(one.why, one.count) for one in Releases(desk.ledger).reasons(view.id)] == [("expired", 2)]
-    assert {letter.category for letter in Operations(desk.ledger).dead_letters().items} == {"http_4xx"}
-    sound(desk)
+    assert [(reason.why, reason.count) for reason in Releases(harness.ledger).reasons(view.id)] == [("expired", 2)]
+    assert {dead_letter.category for dead_letter in Operations(harness.ledger).dead_letters().items} == {"http_4xx"}
+    assert_consistent(harness)
 
 
 @pytest.mark.full_except("sqlite-ended")
-def test_only_what_was_attempted_counts_as_brought_back(desk: Desk, stop: Stop) -> None:
-    (delivery,) = bury(desk, "a")
-    plans, releases = Plans(desk.ledger), Releases(desk.ledger)
+def test_only_attempted_replays_count_towards_the_generation_limit(harness: LedgerHarness, stop: Stop) -> None:
+    (delivery,) = create_dead_letters(harness, "a")
+    plans, releases = Plans(harness.ledger), Releases(harness.ledger)
     for _ in range(MAX_GENERATIONS):
-        halted = released(desk, of(delivery))
+        halted = start_replay(harness, selection_of(delivery))
         if stop(releases, halted).state is ReplayState.HALTED:
             releases.end(halted.id, reason="enough")
-        released(desk, of(delivery))
-        desk.attempt(REFUSED)
-    assert plans.preview(of(delivery)).left_out == {"generations_spent": 1}
-    assert plans.preview(of(delivery, generations=MAX_GENERATIONS + 1)).selected == 1
-    sound(desk)
+        start_replay(harness, selection_of(delivery))
+        harness.attempt(REFUSED)
+    assert plans.preview(selection_of(delivery)).left_out == {"generations_spent": 1}
+    assert plans.preview(selection_of(delivery, generations=MAX_GENERATIONS + 1)).selected == 1
+    assert_consistent(harness)
 
 
-def test_the_evidence_stands_too(desk: Desk) -> None:
+def test_ending_a_replay_preserves_the_original_dead_letter_evidence(harness: LedgerHarness) -> None:
     """The same dead letter: what it was answered with, and what has changed since it died."""
-    bury(desk, "a", "b")
-    desk.pass_time(SECOND)
-    desk.register("w2")
-    plans = Plans(desk.ledger, RecoveryRules(proof_for=frozenset({"permanent"})))
-    view = released(desk)
-    desk.pass_time(SECOND)
-    Releases(desk.ledger).end(view.id, reason="later")
-    found = Operations(desk.ledger).dead_letters(DeadLetterFilter(status=400)).items
-    assert [(one.generation, one.attempts, one.last_status) for one in found] == [(0, 1, 400)] * 2
-    dead = DeliveryFilter(dispositions=[Disposition.DEAD])
-    assert [one.generation for one in Operations(desk.ledger).search(dead).items] == [1, 1]
+    create_dead_letters(harness, "a", "b")
+    harness.pass_time(SECOND)
+    harness.register("w2")
+    plans = Plans(harness.ledger, RecoveryRules(proof_for=frozenset({"permanent"})))
+    view = start_replay(harness)
+    harness.pass_time(SECOND)
+    Releases(harness.ledger).end(view.id, reason="later")
+    dead_letters = Operations(harness.ledger).dead_letters(DeadLetterFilter(status=400)).items
+    assert [
+        (dead_letter.generation, dead_letter.attempts, dead_letter.last_status) for dead_letter in dead_letters
+    ] == [(0, 1, 400)] * 2
+    dead_filter = DeliveryFilter(dispositions=[Disposition.DEAD])
+    assert [delivery.generation for delivery in Operations(harness.ledger).search(dead_filter).items] == [1, 1]
     assert plans.create(Selection(), reason="new code", pacing=FAST).selected == 2
 
 
-def test_a_report_does_not_call_delivered_what_retention_took_unseen(desk: Desk) -> None:
-    cancelled, _ = bury(desk, "a", "b")
-    view = released(desk)
-    Operations(desk.ledger).cancel(cancelled, reason="not wanted")
-    desk.attempt(REFUSED)
-    desk.pass_time(SECOND)
-    letters = DeadLetters(desk.ledger, lambda *_: pytest.fail("nothing is corrected"))
+def test_purged_items_are_reported_as_skipped_not_delivered(harness: LedgerHarness) -> None:
+    cancelled, _ = create_dead_letters(harness, "a", "b")
+    view = start_replay(harness)
+    Operations(harness.ledger).cancel(cancelled, reason="not wanted")
+    harness.attempt(REFUSED)
+    harness.pass_time(SECOND)
+    letters = DeadLetters(harness.ledger, lambda *_: pytest.fail("nothing is corrected"))
     assert letters.discard(Selection(), reason="test data") == 1
-    desk.pass_time(72 * HOUR)
-    purge(desk.ledger, RetentionRules.parse("delivered=1d,dead=1d,cancelled=1d"))
-    view = stepped(desk, view)
+    harness.pass_time(72 * HOUR)
+    purge(harness.ledger, RetentionRules.parse("delivered=1d,dead=1d,cancelled=1d"))
+    view = step_replay(harness, view)
     assert (view.state, view.progress) == (ReplayState.DONE, (2, 0, 2, 0, 0))
-    assert [(one.why, one.count) for one in Releases(desk.ledger).reasons(view.id)] == [("purged", 2)]
+    assert [(reason.why, reason.count) for reason in Releases(harness.ledger).reasons(view.id)] == [("purged", 2)]
 
 
-def test_what_died_since_under_a_planned_number_does_not_go_out(desk: Desk) -> None:
+def test_plan_ignores_a_new_dead_letter_that_reuses_a_planned_row_id(harness: LedgerHarness) -> None:
     """SQLite deals the highest number again once retention has taken its dead letter."""
-    bury(desk, "a", "b")
-    plans = Plans(desk.ledger)
+    create_dead_letters(harness, "a", "b")
+    plans = Plans(harness.ledger)
     view = plans.create(Selection(), reason="mended", pacing=FAST, start=True)
-    Releases(desk.ledger).halt(view.id, reason="they have them")
-    letters = DeadLetters(desk.ledger, lambda *_: pytest.fail("nothing is corrected"))
+    Releases(harness.ledger).halt(view.id, reason="they have them")
+    letters = DeadLetters(harness.ledger, lambda *_: pytest.fail("nothing is corrected"))
     assert letters.discard(Selection(), reason="they have them") == 2
-    desk.pass_time(48 * HOUR)
-    assert purge(desk.ledger, RetentionRules.parse("dead=1d")).deliveries == 2
-    bury(desk, "c", "d")
-    found = plans.diff(view.id)
-    assert (found.gone, found.new) == ({"purged": 2}, 2)
-    assert examine_ledger(desk.ledger).suspects == (), "nothing of it is dead still"
-    Releases(desk.ledger).resume(view.id, reason="go on")
-    assert stepped(desk, view).progress == (2, 0, 2, 0, 0)
-    assert [(one.why, one.count) for one in Releases(desk.ledger).reasons(view.id)] == [("purged", 2)]
-    assert desk.reserve(10) == []
+    harness.pass_time(48 * HOUR)
+    assert purge(harness.ledger, RetentionRules.parse("dead=1d")).deliveries == 2
+    create_dead_letters(harness, "c", "d")
+    diff = plans.diff(view.id)
+    assert (diff.gone, diff.new) == ({"purged": 2}, 2)
+    assert examine_ledger(harness.ledger).suspects == (), "nothing of it is dead still"
+    Releases(harness.ledger).resume(view.id, reason="go on")
+    assert step_replay(harness, view).progress == (2, 0, 2, 0, 0)
+    assert [(reason.why, reason.count) for reason in Releases(harness.ledger).reasons(view.id)] == [("purged", 2)]
+    assert harness.reserve(10) == []
 
 
-def test_what_somebody_has_halted_does_not_go_out_by_an_old_answer(desk: Desk) -> None:
+def test_stale_preview_cannot_release_deliveries_of_a_halted_replay(harness: LedgerHarness) -> None:
     """Ben was asked before Ann released the same, and says yes after she has halted it."""
-    bury(desk, "a", "b")
-    plans, releases = Plans(desk.ledger), Releases(desk.ledger)
-    seen = plans.preview(Selection())
-    ann = plans.create(Selection(), reason="new secret", actor="ann", pacing=FAST, start=True)
-    releases.halt(ann.id, reason="wrong secret")
+    create_dead_letters(harness, "a", "b")
+    plans, releases = Plans(harness.ledger), Releases(harness.ledger)
+    preview = plans.preview(Selection())
+    ann_plan = plans.create(Selection(), reason="new secret", actor="ann", pacing=FAST, start=True)
+    releases.halt(ann_plan.id, reason="wrong secret")
     with pytest.raises(Conflict, match="another replay"):
-        plans.create(Selection(), reason="new secret", actor="ben", pacing=FAST, seen=seen, start=True)
-    releases.resume(ann.id, reason="right secret")
-    assert stepped(desk, ann).released == 2
-    ben = plans.create(Selection(), reason="new secret", actor="ben", pacing=FAST, seen=seen, start=True)
-    releases.halt(ann.id, reason="wrong secret")
-    assert stepped(desk, ben).progress == (2, 0, 2, 0, 0)
-    assert [one.why for one in releases.reasons(ben.id)] == ["elsewhere"]
-    assert desk.reserve(10) == []
-    releases.resume(ann.id, reason="right secret")
-    desk.pass_time(SECOND)
-    stepped(desk, ann)
-    attempt_all(desk)
-    assert stepped(desk, ann).progress == (2, 2, 0, 2, 0)
-    sound(desk)
+        plans.create(Selection(), reason="new secret", actor="ben", pacing=FAST, seen=preview, start=True)
+    releases.resume(ann_plan.id, reason="right secret")
+    assert step_replay(harness, ann_plan).released == 2
+    ben_plan = plans.create(Selection(), reason="new secret", actor="ben", pacing=FAST, seen=preview, start=True)
+    releases.halt(ann_plan.id, reason="wrong secret")
+    assert step_replay(harness, ben_plan).progress == (2, 0, 2, 0, 0)
+    assert [reason.why for reason in releases.reasons(ben_plan.id)] == ["elsewhere"]
+    assert harness.reserve(10) == []
+    releases.resume(ann_plan.id, reason="right secret")
+    harness.pass_time(SECOND)
+    step_replay(harness, ann_plan)
+    attempt_all(harness)
+    assert step_replay(harness, ann_plan).progress == (2, 2, 0, 2, 0)
+    assert_consistent(harness)
 
 
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.full_except("sqlite-1")
-def test_no_order_of_events_lets_anything_out_of_a_release_that_is_over(desk: Desk, seed: int) -> None:
+def test_stopped_replay_sends_nothing_under_random_operations(harness: LedgerHarness, seed: int) -> None:
     """Whatever operators, destinations and workers do in between: what waits unattempted has a release that runs, the
     report adds up, and the ledger is sound.
     """
     rng = random.Random(seed)
-    desk._subscribe("acme", ["billing"], "order.paid", POLICY, None)
+    harness._subscribe("acme", ["billing"], "order.paid", POLICY, None)
     for n in range(12):
-        desk.attempt(REFUSED, desk.publish(f"e{n}", ["billing"])[0])
-    plans, releases, pausing = Plans(desk.ledger), Releases(desk.ledger), Pausing(desk.ledger)
+        harness.attempt(REFUSED, harness.publish(f"e{n}", ["billing"])[0])
+    plans, releases, pausing = Plans(harness.ledger), Releases(harness.ledger), Pausing(harness.ledger)
     leases: list[Lease] = []
     views: list[RedriveView] = []
 
@@ -468,37 +483,37 @@ def test_no_order_of_events_lets_anything_out_of_a_release_that_is_over(desk: De
     def end_some() -> None:
         rng.shuffle(leases)
         for lease in [leases.pop() for _ in range(rng.randrange(len(leases) + 1))]:
-            desk.end(lease, rng.choice((OK, BUSY, REFUSED, TOLD, SHUTDOWN, SHUTDOWN, SHUTDOWN, DISABLED)))
+            harness.end(lease, rng.choice((OK, BUSY, REFUSED, RATE_LIMITED, SHUTDOWN, SHUTDOWN, SHUTDOWN, DISABLED)))
 
-    def one() -> str:
+    def random_delivery() -> str:
         return rng.choice([item.delivery or "" for item in plans.items(views[-1].id)[0]])
 
-    acts: list[Callable[[], object]] = [
+    actions: list[Callable[[], object]] = [
         plan,
         end_some,
         end_some,
-        lambda: leases.extend(desk.reserve(rng.randrange(1, 6))),
-        lambda: leases.extend(desk.reserve(rng.randrange(1, 6))),
+        lambda: leases.extend(harness.reserve(rng.randrange(1, 6))),
+        lambda: leases.extend(harness.reserve(rng.randrange(1, 6))),
         lambda: releases.halt(views[-1].id, reason="wrong"),
         lambda: releases.resume(views[-1].id, reason="right", attended=True),
         lambda: releases.end(views[-1].id, reason="enough"),
-        lambda: pausing.hold(one(), reason="look"),
-        lambda: pausing.release(one(), reason="looked"),
-        lambda: desk.hold("billing", rng.random() < 0.5),
-        lambda: Operations(desk.ledger).cancel(one(), reason="not wanted"),
-        desk.reap,
+        lambda: pausing.hold(random_delivery(), reason="look"),
+        lambda: pausing.release(random_delivery(), reason="looked"),
+        lambda: harness.hold("billing", rng.random() < 0.5),
+        lambda: Operations(harness.ledger).cancel(random_delivery(), reason="not wanted"),
+        harness.reap,
     ]
     for _ in range(150):
-        desk.pass_time(rng.choice((0, 1000, SECOND, SECOND, 40 * SECOND, HOUR)))
-        desk.change("UPDATE @gate SET blocked_until = 0")
+        harness.pass_time(rng.choice((0, 1000, SECOND, SECOND, 40 * SECOND, HOUR)))
+        harness.change("UPDATE @gate SET blocked_until = 0")
         with contextlib.suppress(Conflict, InvalidInput, IndexError):
-            rng.choice(acts)()
+            rng.choice(actions)()
         for view in views if rng.random() < 0.7 else ():
             releases.step(view.id)
-        assert desk.ask(UNATTEMPTED) == []
-    desk.pass_time(HOUR)
-    desk.reap()
-    desk.reap()
+        assert harness.ask(UNATTEMPTED) == []
+    harness.pass_time(HOUR)
+    harness.reap()
+    harness.reap()
     for view in views:
         while plans.show(view.id).progress.under_way and releases.step(view.id) == 0.0:
             pass
@@ -506,10 +521,13 @@ def test_no_order_of_events_lets_anything_out_of_a_release_that_is_over(desk: De
         states = [item.state for item in plans.items(view.id)[0]]
         assert (states.count("to_go"), states.count("under_way")) == (progress.to_go, progress.under_way)
         assert (states.count("delivered"), states.count("failed")) == (progress.delivered, progress.failed)
-    ended = [plans.show(view.id).progress for view in views]
+    final_progress = [plans.show(view.id).progress for view in views]
     for counted, actual in (
-        (sum(one.delivered for one in ended), "@delivery_state WHERE disposition IN (2, 3)"),
-        (sum(one.failed for one in ended), "@dead_letter WHERE generation > 0"),
+        (
+            sum(replay_progress.delivered for replay_progress in final_progress),
+            "@delivery_state WHERE disposition IN (2, 3)",
+        ),
+        (sum(replay_progress.failed for replay_progress in final_progress), "@dead_letter WHERE generation > 0"),
     ):
-        assert desk.ask(f"SELECT count(*) FROM {actual}") == [(counted,)], "each is counted by one release"
-    sound(desk)
+        assert harness.ask(f"SELECT count(*) FROM {actual}") == [(counted,)], "each is counted by one release"
+    assert_consistent(harness)

@@ -17,68 +17,68 @@ from redrive.webhooks.settings import DestinationSettings
 NOT_THERE = Outcome(OutcomeKind.PERMANENT, Category.HTTP_4XX, status=400, flags=Flag.RULED_OUT)
 
 
-def made(tmp_path: Path) -> Redrive:
+def create_app(tmp_path: Path) -> Redrive:
     app = Redrive(f"sqlite:///{tmp_path / 'l.db'}")
     app.init()
     return app
 
 
-def held(app: Redrive) -> int:
+def count_held(app: Redrive) -> int:
     count: int = app.ledger.read_sync(lambda tx: tx.rows("SELECT count(*) FROM delivery_state WHERE hold <> 0"))[0][0]
     return count
 
 
 @pytest.mark.parametrize("first", ["disable", "enable"])
 @pytest.mark.full_except("disable")
-def test_a_switch_that_is_switched_back_meanwhile_stops(
+def test_enable_or_disable_stops_when_it_is_reversed_concurrently(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, first: str
 ) -> None:
     """The later decision stands for every delivery, whichever of the two is still at its chunks."""
     monkeypatch.setattr(switching, "CHUNK", 10)
-    with made(tmp_path) as app, Redrive(f"sqlite:///{tmp_path / 'l.db'}") as other:
+    with create_app(tmp_path) as app, Redrive(f"sqlite:///{tmp_path / 'l.db'}") as other_app:
         app.destinations.add("d", DestinationSettings(url="https://example.com/x", event_types=("*",)))
         for n in range(35):
             app.publish("t.x", {}, event_id=n)
         if first == "enable":
             app.destinations.disable("d", reason="test")
-        points: list[str] = []
-        app.ledger.writer.on_commit.append(points.append)
-        answers: list[int] = []
+        commit_labels: list[str] = []
+        app.ledger.writer.on_commit.append(commit_labels.append)
+        changed_counts: list[int] = []
 
-        def back(total: int) -> None:
-            if not answers:
-                answers.append(-1)
+        def reverse_once(total: int) -> None:
+            if not changed_counts:
+                changed_counts.append(-1)
                 if first == "disable":
-                    answers.append(other.destinations.enable("d"))
+                    changed_counts.append(other_app.destinations.enable("d"))
                 else:
-                    answers.append(other.destinations.disable("d", reason="again"))
+                    changed_counts.append(other_app.destinations.disable("d", reason="again"))
 
         if first == "disable":
-            assert app.destinations.disable("d", reason="test", progress=back) == 10
+            assert app.destinations.disable("d", reason="test", progress=reverse_once) == 10
         else:
-            assert app.destinations.enable("d", progress=back) == 10
-        assert answers == [-1, 10]
+            assert app.destinations.enable("d", progress=reverse_once) == 10
+        assert changed_counts == [-1, 10]
         assert app.destinations.get("d").enabled is (first == "disable")
-        assert held(app) == (0 if first == "disable" else 35)
-        assert set(points) == {"operator"}, "which hints workers"
+        assert count_held(app) == (0 if first == "disable" else 35)
+        assert set(commit_labels) == {"operator"}, "which hints workers"
         assert app.operations.verify().ok
 
 
-def test_holding_is_left_to_the_next_worker_by_one_that_ends(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_interrupted_disable_is_finished_by_reconcile(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(switching, "CHUNK", 10)
-    with made(tmp_path) as app:
-        added = app.destinations.add("d", DestinationSettings(url="https://example.com/x", event_types=("*",)))
+    with create_app(tmp_path) as app:
+        destination = app.destinations.add("d", DestinationSettings(url="https://example.com/x", event_types=("*",)))
         for n in range(35):
             app.publish("t.x", {}, event_id=n)
         stop = threading.Event()
         stop.set()
-        app.destinations.disable_automatically(added.destination_id, "it fails", stop=stop)
-        assert held(app) == 10
+        app.destinations.disable_automatically(destination.destination_id, "it fails", stop=stop)
+        assert count_held(app) == 10
         assert app.destinations.reconcile() == 25
 
 
 def test_a_conflict_on_an_event_without_deliveries_is_counted(tmp_path: Path) -> None:
-    with made(tmp_path) as app:
+    with create_app(tmp_path) as app:
         app.publish("t.x", {"a": 1}, event_id="1")
         for _ in range(2):
             with pytest.raises(Conflict):
@@ -93,13 +93,13 @@ def test_a_conflict_on_an_event_without_deliveries_is_counted(tmp_path: Path) ->
         assert (status.rejections, str(status.conflicts)) == ({"conflict": 2}, "1"), "listed with its delivery"
 
 
-def test_what_a_confirm_ruled_out_is_no_longer_ambiguous(tmp_path: Path) -> None:
-    with opened(tmp_path / "l.db") as desk:
+def test_confirming_no_effect_clears_the_ambiguous_flag(tmp_path: Path) -> None:
+    with opened(tmp_path / "l.db") as harness:
         assert POLICY.max_attempts > 2
-        assert desk.now == START
-        seq = desk.enqueue("a").seq
-        desk.attempt(UNSURE, seq)
-        assert desk.state(seq)["ambiguous"] == 1
-        desk.attempt(NOT_THERE, seq)
-        assert (desk.state(seq)["disposition"], desk.state(seq)["ambiguous"]) == (4, 0)
-        assert verify(desk.ledger).problems == ()
+        assert harness.now == START
+        seq = harness.enqueue("a").seq
+        harness.attempt(UNSURE, seq)
+        assert harness.state(seq)["ambiguous"] == 1
+        harness.attempt(NOT_THERE, seq)
+        assert (harness.state(seq)["disposition"], harness.state(seq)["ambiguous"]) == (4, 0)
+        assert verify(harness.ledger).problems == ()

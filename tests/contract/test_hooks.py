@@ -17,7 +17,7 @@ ONCE = Policy(max_attempts=1)
 both_ledgers = pytest.mark.parametrize("app", ["sqlite", "postgres"], indirect=True)
 
 
-def create(url):
+def create_app(url):
     app = Redrive(url, worker=WorkerSettings(reap_s=0.02))
     app.init()
 
@@ -32,7 +32,7 @@ def create(url):
 @pytest.fixture
 def app(request, tmp_path):
     is_postgres = getattr(request, "param", "") == "postgres"
-    with create(request.getfixturevalue("database") if is_postgres else f"sqlite:///{tmp_path}/l.db") as app:
+    with create_app(request.getfixturevalue("database") if is_postgres else f"sqlite:///{tmp_path}/l.db") as app:
         yield app
 
 
@@ -50,7 +50,7 @@ def states(app):
 
 @pytest.mark.parametrize("kind", ["sync", "async", "decorated"])
 def test_middleware_nests_and_shares_context_with_the_handler(app, kind):
-    variable, seen = ContextVar("variable"), []
+    variable, events = ContextVar("variable"), []
 
     async def coroutine(ctx, payload):
         await asyncio.sleep(0)
@@ -64,15 +64,15 @@ def test_middleware_nests_and_shares_context_with_the_handler(app, kind):
         token = variable.set(payload)
         yield
         variable.reset(token)
-        seen.append("reset")
+        events.append("reset")
 
     @app.hooks.around_job
     def inner(ctx, payload):
-        seen.append((variable.get(), (yield)))
+        events.append((variable.get(), (yield)))
 
     app.enqueue("read", "acme", key=1)
     run(app)
-    assert seen == [("acme", "acme"), "reset"]
+    assert events == [("acme", "acme"), "reset"]
     assert states(app) == {"delivered": 1}
 
 
@@ -139,7 +139,7 @@ def test_a_timeout_unwinds_middleware_and_remains_a_timeout(app):
 
 @pytest.mark.parametrize("is_async", [False, True])
 def test_enqueue_middleware_edits_rejects_and_observes(app, is_async):
-    seen = []
+    enqueued_jobs = []
 
     def enqueue(key):
         return asyncio.run(app.enqueue_async("work", key=key)) if is_async else app.enqueue("work", key=key)
@@ -149,10 +149,10 @@ def test_enqueue_middleware_edits_rejects_and_observes(app, is_async):
         if specs[0].key == "reject":
             raise PermissionError
         specs[:] = [replace(spec, tenant="acme") for spec in specs if spec.key != "drop"]
-        seen.extend((yield))
+        enqueued_jobs.extend((yield))
         raise ValueError
 
-    assert [enqueue("accept")] == seen
+    assert [enqueue("accept")] == enqueued_jobs
     with pytest.raises(PermissionError):
         enqueue("reject")
     with pytest.raises(ConfigError):
@@ -178,7 +178,7 @@ def test_unusable_functions_are_refused_at_registration(app):
 @both_ledgers
 @pytest.mark.promise("hooks-keep-outcomes")
 def test_dead_letter_hooks_see_committed_failures_and_expiries(app):
-    seen = []
+    notifications = []
     app.hooks.on_dead_letter(lambda letter: next(iter(())))
 
     @app.hooks.on_dead_letter
@@ -187,13 +187,13 @@ def test_dead_letter_hooks_see_committed_failures_and_expiries(app):
 
     @app.hooks.on_dead_letter
     def compensate(letter):
-        seen.append((letter.cause, app.operations.show(letter.delivery).disposition))
+        notifications.append((letter.cause, app.operations.show(letter.delivery).disposition))
         app.enqueue("work", key=letter.delivery)
 
     app.enqueue("work", "fail", key=1)
     app.enqueue("absent", key=1, allow_unknown=True, policy=Policy(max_age="1ms", base="1ms", cap="1ms"))
     run(app)
-    assert sorted(seen) == [("age_exhausted", "dead"), ("attempts_exhausted", "dead")]
+    assert sorted(notifications) == [("age_exhausted", "dead"), ("attempts_exhausted", "dead")]
     assert states(app) == {"dead": 2, "delivered": 2}
 
 
@@ -226,38 +226,38 @@ def test_a_hung_hook_blocks_neither_outcomes_nor_shutdown(app, monkeypatch, capl
 
 def test_later_hooks_run_after_one_times_out(app, monkeypatch):
     monkeypatch.setattr(hook_runner, "TIMEOUT_S", 0.01)
-    seen = asyncio.Queue()
+    notifications = asyncio.Queue()
 
     @app.hooks.on_dead_letter
     async def hang(letter):
         await asyncio.Event().wait()
 
-    app.hooks.on_dead_letter(seen.put)
+    app.hooks.on_dead_letter(notifications.put)
     app.enqueue("work", "fail", key=1)
     run(app)
-    assert seen.qsize() == 1
+    assert notifications.qsize() == 1
 
 
 def test_workers_sharing_a_process_report_each_dead_letter_once(app, tmp_path):
-    ours, theirs = [], []
-    with create(f"sqlite:///{tmp_path}/other.db") as other:
-        for one, seen in ((app, ours), (other, theirs)):
-            one.hooks.on_dead_letter(seen.append)
-            one.enqueue("work", "fail", key=1)
-        run(app, app, other)
-    assert (len(ours), len(theirs)) == (1, 1)
+    own_dead_letters, other_dead_letters = [], []
+    with create_app(f"sqlite:///{tmp_path}/other.db") as other_app:
+        for worker_app, dead_letters in ((app, own_dead_letters), (other_app, other_dead_letters)):
+            worker_app.hooks.on_dead_letter(dead_letters.append)
+            worker_app.enqueue("work", "fail", key=1)
+        run(app, app, other_app)
+    assert (len(own_dead_letters), len(other_dead_letters)) == (1, 1)
 
 
 def test_start_and_stop_hooks_surround_all_work(app):
-    seen = []
-    app.handler("last")(lambda ctx, payload: seen.append("job") or Permanent("policy"))
-    app.hooks.on_worker_start(lambda: seen.append("start"))
-    app.hooks.on_dead_letter(lambda letter: seen.append("dead"))
-    app.hooks.on_worker_stop(lambda: seen.append("stop 1"))
-    app.hooks.on_worker_stop(lambda: seen.append("stop 2") or 1 / 0)
+    events = []
+    app.handler("last")(lambda ctx, payload: events.append("job") or Permanent("policy"))
+    app.hooks.on_worker_start(lambda: events.append("start"))
+    app.hooks.on_dead_letter(lambda letter: events.append("dead"))
+    app.hooks.on_worker_stop(lambda: events.append("stop 1"))
+    app.hooks.on_worker_stop(lambda: events.append("stop 2") or 1 / 0)
     app.enqueue("last", key=1)
     run(app)
-    assert seen == ["start", "job", "dead", "stop 2", "stop 1"]
+    assert events == ["start", "job", "dead", "stop 2", "stop 1"]
 
 
 def test_a_failing_start_hook_prevents_claims(app):
@@ -278,9 +278,9 @@ def test_a_saturated_pool_claims_no_other_handler(app, caplog):
     for key in (1, 2):
         app.enqueue("reports.slow", key=key, destination="warehouse")
     app.enqueue("work", key=1)
-    rest = asyncio.run(app.work(burst=True))
+    burst_result = asyncio.run(app.work(burst=True))
     assert states(app) == {"delivered": 2, "waiting": 1}
-    assert rest.due_elsewhere.count == 1
+    assert burst_result.due_elsewhere.count == 1
     assert not caplog.records
 
 

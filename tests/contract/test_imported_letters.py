@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.contract.reads_support import LEDGERS, OK, REFUSED, START, Desk, opened, place
+from tests.contract.reads_support import LEDGERS, OK, REFUSED, START, LedgerHarness, ledger_location, opened
 
 from redrive import Redrive
 from redrive.bridge.broker import ReceivedMessage
@@ -41,17 +41,17 @@ ORDERS = Selection(DeadLetterFilter(destination="orders"))
 def message(
     body: object = "x", *, origin: str = "orders", redelivered: bool = False, **headers: Any
 ) -> ReceivedMessage:
-    named = {"x-first-death-queue": origin, "x-first-death-reason": "rejected"}
-    named |= {name.replace("_", "-"): value for name, value in headers.items()}
-    return ReceivedMessage(QueueMessage(str(body).encode(), named, origin={"queue": origin}), "id", redelivered)
+    all_headers = {"x-first-death-queue": origin, "x-first-death-reason": "rejected"}
+    all_headers |= {name.replace("_", "-"): value for name, value in headers.items()}
+    return ReceivedMessage(QueueMessage(str(body).encode(), all_headers, origin={"queue": origin}), "id", redelivered)
 
 
 class Imports:
     """A ledger on which the test plays the importer and the worker."""
 
-    def __init__(self, desk: Desk, app: Redrive) -> None:
-        self.desk, self.app = desk, app
-        desk.change("UPDATE @worker SET routes = ?", '[["queue.orders",1],["queue.bills",1]]')
+    def __init__(self, harness: LedgerHarness, app: Redrive) -> None:
+        self.desk, self.app = harness, app
+        harness.change("UPDATE @worker SET routes = ?", '[["queue.orders",1],["queue.bills",1]]')
         self.register("orders")
         self.register("bills")
 
@@ -60,7 +60,7 @@ class Imports:
         self.desk.ledger.transact_sync(lambda tx, now: tx.run(sql("foreign_queue_save"), (*row, now)))
 
     def store(self, *batch: ReceivedMessage, kind: str = "rabbitmq") -> Counter[str]:
-        ledger, letters = self.desk.ledger, [formats.read(kind, one) for one in batch]
+        ledger, letters = self.desk.ledger, [formats.read(kind, received) for received in batch]
         return +ledger.transact_sync(lambda tx, now: store(tx, now, ledger, SOURCE, letters, "ops"))
 
     def drained(self) -> None:
@@ -85,9 +85,12 @@ class Imports:
 
 @pytest.fixture(params=LEDGERS)
 def imports(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Imports]:
-    with opened(place(request, tmp_path)) as desk, Redrive(desk.url, environment="test", clock=desk.clock) as app:
-        yield Imports(desk, app)
-        report = verify(desk.ledger)
+    with (
+        opened(ledger_location(request, tmp_path)) as harness,
+        Redrive(harness.url, environment="test", clock=harness.clock) as app,
+    ):
+        yield Imports(harness, app)
+        report = verify(harness.ledger)
         assert report.ok, report.problems
 
 
@@ -95,8 +98,8 @@ def test_imported_letters_are_in_doubt_unless_the_consumer_is_idempotent(imports
     app = imports.app
     imports.register("orders", idempotent=False)
     imports.store(message(task="shop.charge", id="1"), message(x_first_death_reason="maxlen"))
-    letters = app.operations.dead_letters(DeadLetterFilter(ambiguous=True, cause="imported")).items
-    assert [(one.scope, one.category, one.effect) for one in letters] == [
+    dead_letters = app.operations.dead_letters(DeadLetterFilter(ambiguous=True, cause="imported")).items
+    assert [(dead_letter.scope, dead_letter.category, dead_letter.effect) for dead_letter in dead_letters] == [
         (None, "queue_overflow", "in_doubt"),
         ("shop.charge", "consumer_rejected", "in_doubt"),
     ]
@@ -110,8 +113,8 @@ def test_imported_letters_are_in_doubt_unless_the_consumer_is_idempotent(imports
 
 
 def test_identical_messages_are_all_kept_and_only_redeliveries_are_possible_copies(imports: Imports) -> None:
-    again = message(redelivered=True, x_delivery_count=3)
-    assert imports.store(again, again) == {"imported": 2}
+    redelivery = message(redelivered=True, x_delivery_count=3)
+    assert imports.store(redelivery, redelivery) == {"imported": 2}
     assert imports.store(message()) == {"imported": 1}
     assert imports.store(message(redelivered=True, x_delivery_count=4)) == {"imported": 1, "possible_copies": 1}
     preview = imports.app.plans.preview(ORDERS)
@@ -138,7 +141,7 @@ def test_plans_leave_out_expired_tasks_and_unconfigured_origins(imports: Imports
 
 
 @pytest.mark.promise("import-replay-watched")
-def test_the_canary_waits_for_the_watch_and_then_for_an_empty_dead_letter_queue(imports: Imports) -> None:
+def test_canary_waits_for_the_watch_period_and_an_empty_dead_letter_queue(imports: Imports) -> None:
     imports.store(*map(message, range(5)))
     replay = imports.start()
     assert imports.advance(replay).released == 2
@@ -200,7 +203,7 @@ def test_a_failed_canary_halts_the_replay_and_restarting_our_workers_is_no_fix(i
     assert (view.state, view.released, view.failed) == ("halted", 2, 2)
     imports.desk.register("w2", '[["queue.orders",1]]')
     preview = imports.app.plans.preview(ORDERS)
-    assert [one.name for one in preview.evidence] == ["origin_depth"]
+    assert [evidence.name for evidence in preview.evidence] == ["origin_depth"]
     assert (preview.returning, preview.without_change(restart_counts=True)) == (2, ["orders"])
 
 
@@ -212,14 +215,14 @@ def test_a_message_that_cannot_be_published_fails_at_once_and_stays_in_doubt(imp
 
 
 def test_lineage_lasts_as_long_as_the_tombstone(imports: Imports) -> None:
-    desk, rules = imports.desk, RetentionRules.parse({"delivered": "30d", "identity": "60d"})
+    harness, rules = imports.desk, RetentionRules.parse({"delivered": "30d", "identity": "60d"})
     imports.store(message())
     sent_as = imports.newest()
     imports.advance(imports.start())
-    desk.pass_time(31 * DAY)
-    purge(desk.ledger, rules)
-    assert desk.ask("SELECT count(*) FROM @delivery") == [(0,)]
+    harness.pass_time(31 * DAY)
+    purge(harness.ledger, rules)
+    assert harness.ask("SELECT count(*) FROM @delivery") == [(0,)]
     assert imports.store(message(redrive_id=sent_as))["failed_again"] == 1
-    desk.pass_time(61 * DAY)
-    purge(desk.ledger, rules)
-    assert desk.ask("SELECT replays FROM @foreign_letter") == [(1,)]
+    harness.pass_time(61 * DAY)
+    purge(harness.ledger, rules)
+    assert harness.ask("SELECT replays FROM @foreign_letter") == [(1,)]

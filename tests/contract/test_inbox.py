@@ -35,15 +35,15 @@ def url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
     return str(request.getfixturevalue("database"))
 
 
-def driven(url: str, number: int = 0) -> str:
+def url_with_driver(url: str, driver_index: int = 0) -> str:
     """The URL with a driver: the synchronous one, or the asynchronous."""
-    scheme, _, rest = url.partition("://")
-    return f"{DRIVERS[scheme][number]}://{rest}"
+    scheme, _, location = url.partition("://")
+    return f"{DRIVERS[scheme][driver_index]}://{location}"
 
 
 @contextmanager
-def engine_of(url: str, **options: Any) -> Iterator[sa.Engine]:
-    engine = sa.create_engine(driven(url), **options)
+def open_engine(url: str, **options: Any) -> Iterator[sa.Engine]:
+    engine = sa.create_engine(url_with_driver(url), **options)
     try:
         yield engine
     finally:
@@ -53,13 +53,13 @@ def engine_of(url: str, **options: Any) -> Iterator[sa.Engine]:
 @pytest.fixture
 def engine(url: str) -> Iterator[sa.Engine]:
     """A database with the inbox's table."""
-    with engine_of(url) as made:
-        with made.begin() as connection:
+    with open_engine(url) as new_engine:
+        with new_engine.begin() as connection:
             Inbox().create(connection)
-        yield made
+        yield new_engine
 
 
-def kept(engine: sa.Engine) -> list[str]:
+def stored_ids(engine: sa.Engine) -> list[str]:
     with engine.connect() as connection:
         return list(connection.scalars(sa.text("SELECT id FROM redrive_inbox ORDER BY id")))
 
@@ -81,34 +81,34 @@ def test_a_message_is_new_until_a_transaction_that_saw_it_commits(engine: sa.Eng
     with Session(engine) as session, session.begin():
         assert not inbox.record_if_new(session, "dlv_1")
         assert inbox.record_if_new(session, "dlv_3")
-    assert kept(engine) == ["dlv_1", "dlv_2", "dlv_3"]
+    assert stored_ids(engine) == ["dlv_1", "dlv_2", "dlv_3"]
 
 
 @pytest.mark.promise("receiver-acts-once")
 @pytest.mark.parametrize("committed", [True, False])
 @pytest.mark.full_except("postgresql-True")
-def test_a_copy_that_comes_at_once_waits_for_the_first(engine: sa.Engine, committed: bool) -> None:
+def test_concurrent_duplicate_waits_for_the_first_transaction(engine: sa.Engine, committed: bool) -> None:
     inbox = Inbox()
-    asking = threading.Event()
+    second_started = threading.Event()
 
     def second() -> bool:
         with engine.begin() as connection:
-            asking.set()
+            second_started.set()
             return inbox.record_if_new(connection, "dlv_1")
 
     with ThreadPoolExecutor(1) as pool, engine.connect() as connection:
         assert inbox.record_if_new(connection, "dlv_1")
-        copy = pool.submit(second)
-        assert asking.wait(WAIT_S)
+        duplicate = pool.submit(second)
+        assert second_started.wait(WAIT_S)
         with pytest.raises(TimeoutError):
-            copy.result(0.2)
+            duplicate.result(0.2)
         (connection.commit if committed else connection.rollback)()
-        assert copy.result(WAIT_S) is not committed
-    assert kept(engine) == ["dlv_1"]
+        assert duplicate.result(WAIT_S) is not committed
+    assert stored_ids(engine) == ["dlv_1"]
 
 
 @pytest.mark.promise("receiver-acts-once")
-def test_of_many_copies_one_is_the_first(engine: sa.Engine) -> None:
+def test_only_one_of_many_concurrent_duplicates_is_first(engine: sa.Engine) -> None:
     inbox = Inbox()
 
     def receive(number: int) -> bool:
@@ -122,7 +122,7 @@ def test_of_many_copies_one_is_the_first(engine: sa.Engine) -> None:
 @pytest.mark.promise("receiver-any-connection")
 def test_async_connections_and_sessions(url: str) -> None:
     async def main() -> None:
-        engine, inbox = create_async_engine(driven(url, 1)), Inbox()
+        engine, inbox = create_async_engine(url_with_driver(url, 1)), Inbox()
         try:
             async with engine.begin() as connection:
                 await inbox.create_async(connection)
@@ -147,18 +147,20 @@ def test_django_migrates_the_table(url: str) -> None:
     from django.db import transaction
 
     inbox = Inbox()
-    with django_connection(url) as connection, engine_of(url) as engine:
+    with django_connection(url) as connection, open_engine(url) as engine:
         call_command("migrate", database=connection.alias, verbosity=0)
         call_command("makemigrations", check=True, verbosity=0)
-        made = {column["name"]: str(column["type"]) for column in sa.inspect(engine).get_columns("redrive_inbox")}
-        assert made == {column.name: str(column.type) for column in inbox.table.columns}
+        column_types = {
+            column["name"]: str(column["type"]) for column in sa.inspect(engine).get_columns("redrive_inbox")
+        }
+        assert column_types == {column.name: str(column.type) for column in inbox.table.columns}
         indexes = {index["name"] for index in sa.inspect(engine).get_indexes("redrive_inbox")}
         assert indexes >= {index.name for index in inbox.table.indexes}
         with pytest.raises(InvalidInput, match="autocommit"):
             inbox.record_if_new(connection, "dlv_1")
-        for rolled_back, new in ((True, True), (False, True), (False, False)):
+        for rolled_back, is_new in ((True, True), (False, True), (False, False)):
             with transaction.atomic(using=connection.alias):
-                assert inbox.record_if_new(connection, "dlv_1") is new
+                assert inbox.record_if_new(connection, "dlv_1") is is_new
                 transaction.set_rollback(rolled_back, using=connection.alias)
         with transaction.atomic(using=connection.alias):
             assert inbox.prune(connection) == 0
@@ -176,40 +178,42 @@ class Clock:
 
 
 @pytest.mark.promise("receiver-forgets-in-time")
-def test_ids_are_forgotten_when_their_time_is_over_and_not_before(engine: sa.Engine) -> None:
+def test_ids_are_pruned_only_after_their_retention_period(engine: sa.Engine) -> None:
     clock = Clock()
-    inbox, brief, ever = (Inbox(name, keep=keep, clock=clock) for name, keep in (("", "2d"), ("b", "1d"), ("e", None)))
+    inbox, short_inbox, permanent_inbox = (
+        Inbox(name, keep=keep, clock=clock) for name, keep in (("", "2d"), ("b", "1d"), ("e", None))
+    )
     with engine.begin() as connection:
-        for one in (inbox, brief, ever):
-            assert one.record_if_new(connection, "dlv_1")
+        for source_inbox in (inbox, short_inbox, permanent_inbox):
+            assert source_inbox.record_if_new(connection, "dlv_1")
         clock.now += DAY
         assert inbox.prune(connection) == 0
         clock.now += 1
         assert inbox.prune(connection) == 1  # of every source
         assert not inbox.record_if_new(connection, "dlv_1")
-        assert brief.record_if_new(connection, "dlv_1")
+        assert short_inbox.record_if_new(connection, "dlv_1")
         clock.now += 1000 * DAY
         assert inbox.prune(connection, limit=1) == 1
-        assert not ever.record_if_new(connection, "dlv_1")
+        assert not permanent_inbox.record_if_new(connection, "dlv_1")
 
 
 @pytest.mark.promise("receiver-forgets-in-time")
 @pytest.mark.full
-def test_the_table_does_not_grow_for_ever_though_nobody_prunes(engine: sa.Engine) -> None:
+def test_table_size_stays_bounded_without_explicit_pruning(engine: sa.Engine) -> None:
     clock = Clock()
     inbox = Inbox(keep="1h", clock=clock)
-    most = 0
+    peak_rows = 0
     with engine.begin() as connection:
         for number in range(1000):
             assert inbox.record_if_new(connection, f"dlv_{number}")
             clock.now += 60
-            most = max(most, connection.scalar(sa.select(sa.func.count()).select_from(inbox.table)) or 0)
-    assert 60 <= most <= 60 + PRUNE_EVERY + 1
+            peak_rows = max(peak_rows, connection.scalar(sa.select(sa.func.count()).select_from(inbox.table)) or 0)
+    assert 60 <= peak_rows <= 60 + PRUNE_EVERY + 1
 
 
 @pytest.mark.promise("receiver-forgets-in-time")
 @pytest.mark.full_except("sqlite")
-def test_pruning_reads_the_index_alone_and_waits_for_nobody(engine: sa.Engine) -> None:
+def test_pruning_uses_the_index_and_skips_locked_rows(engine: sa.Engine) -> None:
     clock = Clock()
     inbox = Inbox(clock=clock)
     with engine.begin() as connection:
@@ -218,7 +222,7 @@ def test_pruning_reads_the_index_alone_and_waits_for_nobody(engine: sa.Engine) -
     clock.now += 10
     expired = inbox._expired(engine.dialect.name, int(clock.now), 3)
     statement = str(expired.compile(engine, compile_kwargs={"literal_binds": True}))
-    with engine.connect() as connection, engine.connect() as other:
+    with engine.connect() as connection, engine.connect() as other_connection:
         if engine.dialect.name == "sqlite":
             plan = "\n".join(row[3] for row in connection.exec_driver_sql(f"EXPLAIN QUERY PLAN {statement}"))
             assert "redrive_inbox_forget_at (forget_at<?)" in plan
@@ -230,12 +234,12 @@ def test_pruning_reads_the_index_alone_and_waits_for_nobody(engine: sa.Engine) -
             assert "using redrive_inbox_forget_at" in plan
             assert "Seq Scan" not in plan
             assert "Sort" not in plan
-            assert inbox.prune(other, 4) == 4  # and does not commit yet
+            assert inbox.prune(other_connection, 4) == 4  # and does not commit yet
         assert inbox.prune(connection, 3) == 3
 
 
 @pytest.mark.promise("receiver-acts-once")
-def test_what_one_source_has_seen_another_has_not(engine: sa.Engine) -> None:
+def test_sources_deduplicate_independently(engine: sa.Engine) -> None:
     with engine.begin() as connection:
         assert Inbox().record_if_new(connection, "msg_1")
         assert Inbox("billing").record_if_new(connection, "msg_1")
@@ -244,12 +248,12 @@ def test_what_one_source_has_seen_another_has_not(engine: sa.Engine) -> None:
 
 
 @pytest.mark.promise("receiver-table-with-yours")
-def test_the_table_is_created_with_the_callers_own(url: str) -> None:
+def test_table_can_be_created_with_the_callers_metadata(url: str) -> None:
     metadata = sa.MetaData()
     sa.Table("payment", metadata, sa.Column("id", sa.Integer, primary_key=True))
     first, second = Inbox(metadata=metadata), Inbox("other", metadata=metadata)
     assert first.table is second.table
-    with engine_of(url) as engine:
+    with open_engine(url) as engine:
         metadata.create_all(engine)
         with engine.begin() as connection:
             first.create(connection)  # is there already
@@ -260,7 +264,7 @@ def test_the_table_is_created_with_the_callers_own(url: str) -> None:
 @pytest.mark.promise("receiver-table-with-yours")
 def test_many_processes_may_create_the_table_at_once(url: str) -> None:
     def create(_: int) -> None:
-        with engine_of(url) as engine, engine.begin() as connection:
+        with open_engine(url) as engine, engine.begin() as connection:
             Inbox().create(connection)
 
     with ThreadPoolExecutor(8) as pool:
@@ -268,20 +272,20 @@ def test_many_processes_may_create_the_table_at_once(url: str) -> None:
 
 
 @pytest.mark.promise("receiver-any-connection")
-def test_a_connection_that_would_keep_the_id_without_the_effect_is_refused(engine: sa.Engine) -> None:
+def test_autocommit_and_invalid_connections_are_refused(engine: sa.Engine) -> None:
     inbox = Inbox()
     with engine.connect() as plain:
         connection = plain.execution_options(isolation_level="AUTOCOMMIT")
         with pytest.raises(InvalidInput, match="autocommit"):
             inbox.record_if_new(connection, "dlv_1")
-    assert kept(engine) == []
-    wrong: list[Callable[[], Any]] = [
+    assert stored_ids(engine) == []
+    invalid_calls: list[Callable[[], Any]] = [
         lambda: inbox.record_if_new(engine, "dlv_1"),
         lambda: inbox.record_if_new(None, "dlv_1"),
         lambda: inbox.create(engine),
         lambda: asyncio.run(inbox.record_if_new_async(engine, "dlv_1")),
     ]
-    for call in wrong:
+    for call in invalid_calls:
         with pytest.raises(InvalidInput) as caught:
             call()
         assert caught.value.param == "connection"
@@ -289,9 +293,13 @@ def test_a_connection_that_would_keep_the_id_without_the_effect_is_refused(engin
 
 
 def test_bad_arguments_are_refused() -> None:
-    for wrong, param in (({"keep": "10s"}, "keep"), ({"keep": "soon"}, "keep"), ({"source": "a\n"}, "source")):
+    for invalid_options, param in (
+        ({"keep": "10s"}, "keep"),
+        ({"keep": "soon"}, "keep"),
+        ({"source": "a\n"}, "source"),
+    ):
         with pytest.raises(InvalidInput) as caught:
-            Inbox(**wrong)  # type: ignore[arg-type]
+            Inbox(**invalid_options)  # type: ignore[arg-type]
         assert caught.value.param == param
     for message in ("", "a.b", "x" * 256, None, 7):
         with pytest.raises(InvalidInput, match="message_id"):
@@ -300,13 +308,13 @@ def test_bad_arguments_are_refused() -> None:
 
 @pytest.mark.promise("receiver-table-with-yours")
 def test_a_missing_table_says_how_to_create_it(url: str) -> None:
-    with engine_of(url) as engine, engine.begin() as connection, pytest.raises(sa.exc.DBAPIError) as caught:
+    with open_engine(url) as engine, engine.begin() as connection, pytest.raises(sa.exc.DBAPIError) as caught:
         Inbox().record_if_new(connection, "dlv_1")
     assert "inbox.create(connection)" in "".join(caught.value.__notes__)
 
 
 @pytest.mark.promise("receiver-page")
-def test_the_page_receives_as_printed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_receiver_docs_example_works_as_printed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     page = (Path(__file__).resolve().parents[2] / "docs" / "receiver.md").read_text("utf-8")
     code, _ = re.findall(r"^```python\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
     secret, body = generate_secret(), b'{"total_cents": 4200}'

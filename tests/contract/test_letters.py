@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.contract.reads_support import LEDGERS, POLICY, REFUSED, UNSURE, Desk, opened, place
+from tests.contract.reads_support import LEDGERS, POLICY, REFUSED, UNSURE, LedgerHarness, ledger_location, opened
 from tests.wording import mentions
 
 from redrive import Redrive
@@ -32,116 +32,123 @@ from redrive.recovery.releases import Releases
 
 
 @pytest.fixture(params=LEDGERS)
-def desk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Desk]:
-    with opened(place(request, tmp_path)) as made:
-        yield made
-        assert verify(made.ledger).problems == ()
+def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHarness]:
+    with opened(ledger_location(request, tmp_path)) as ledger_harness:
+        yield ledger_harness
+        assert verify(ledger_harness.ledger).problems == ()
 
 
-def bury(desk: Desk, key: str, outcome: Outcome = REFUSED) -> str:
+def create_dead_letter(harness: LedgerHarness, key: str, outcome: Outcome = REFUSED) -> str:
     """A delivery that is dead after one attempt."""
-    made = desk.enqueue(key, policy=replace(POLICY, max_attempts=1))
-    desk.attempt(outcome, made.seq)
-    return to_text("dlv", made.delivery_id)
+    job = harness.enqueue(key, policy=replace(POLICY, max_attempts=1))
+    harness.attempt(outcome, job.seq)
+    return to_text("dlv", job.delivery_id)
 
 
-def letters(desk: Desk) -> DeadLetters:
-    return DeadLetters(desk.ledger, Redrive(desk.url, environment="test").correction)
+def dead_letter_api(harness: LedgerHarness) -> DeadLetters:
+    return DeadLetters(harness.ledger, Redrive(harness.url, environment="test").correction)
 
 
 @pytest.mark.promise("dead-discard")
-def test_what_is_closed_never_comes_back_and_says_who_closed_it(desk: Desk) -> None:
-    one, other, kept = (bury(desk, key) for key in "abc")
-    plan = Plans(desk.ledger).create(
-        Selection(deliveries=(one, kept)), reason="mended", pacing=Pacing(Rate(1000, 1_000_000))
+def test_discarded_dead_letter_is_never_replayed_and_records_the_actor(harness: LedgerHarness) -> None:
+    first, second, remaining = (create_dead_letter(harness, key) for key in "abc")
+    plan = Plans(harness.ledger).create(
+        Selection(deliveries=(first, remaining)), reason="mended", pacing=Pacing(Rate(1000, 1_000_000))
     )
-    desk.pass_time(SECOND)
-    assert letters(desk).discard(Selection(deliveries=(one,)), reason="test data", actor="ann") == 1
-    assert letters(desk).discard(Selection(deliveries=(one, other)), reason="test data", actor="ann") == 1
-    assert [letter.delivery for letter in Operations(desk.ledger).dead_letters().items] == [kept]
-    Releases(desk.ledger).start(plan.id)
-    Releases(desk.ledger).step(plan.id)
-    after = Plans(desk.ledger).show(plan.id).progress
-    assert (after.skipped, after.released) == (1, 1)
+    harness.pass_time(SECOND)
+    assert dead_letter_api(harness).discard(Selection(deliveries=(first,)), reason="test data", actor="ann") == 1
+    assert dead_letter_api(harness).discard(Selection(deliveries=(first, second)), reason="test data", actor="ann") == 1
+    assert [dead_letter.delivery for dead_letter in Operations(harness.ledger).dead_letters().items] == [remaining]
+    Releases(harness.ledger).start(plan.id)
+    Releases(harness.ledger).step(plan.id)
+    progress = Plans(harness.ledger).show(plan.id).progress
+    assert (progress.skipped, progress.released) == (1, 1)
     with pytest.raises(NotFound, match="closed"):
-        letters(desk).discard(Selection(deliveries=(other,)), reason="again")
-    (entry,) = [each for each in Operations(desk.ledger).timeline(one) if each.kind == "discarded"]
+        dead_letter_api(harness).discard(Selection(deliveries=(second,)), reason="again")
+    (entry,) = [
+        timeline_entry
+        for timeline_entry in Operations(harness.ledger).timeline(first)
+        if timeline_entry.kind == "discarded"
+    ]
     assert mentions(entry.text, "closed", "ann", "without", "test data")
 
 
 @pytest.mark.promise("dead-discard")
-def test_what_its_receiver_has_confirmed_counts_as_done(desk: Desk) -> None:
-    one = bury(desk, "a", UNSURE)
-    operations = Operations(desk.ledger)
-    assert operations.show(one).effect == "in_doubt"
+def test_discard_with_applied_marks_the_effect_as_applied(harness: LedgerHarness) -> None:
+    delivery_id = create_dead_letter(harness, "a", UNSURE)
+    operations = Operations(harness.ledger)
+    assert operations.show(delivery_id).effect == "in_doubt"
     ann = Actor("ann", Role.OPERATOR, "cli", tenants=frozenset({"others"}))
-    assert letters(desk).discard(Selection(), reason="asked acme", actor=ann) == 0
+    assert dead_letter_api(harness).discard(Selection(), reason="asked acme", actor=ann) == 0
     with pytest.raises(Forbidden, match="viewer cannot close dead letters"):
-        letters(desk).discard(Selection(), reason="asked acme", actor=Actor("eve", Role.VIEWER))
-    assert letters(desk).discard(Selection(DeadLetterFilter(tenant="acme")), reason="asked acme", applied=True) == 1
-    assert operations.show(one).effect == "applied"
-    assert letters(desk).discard(Selection(), reason="once more") == 0
+        dead_letter_api(harness).discard(Selection(), reason="asked acme", actor=Actor("eve", Role.VIEWER))
+    assert (
+        dead_letter_api(harness).discard(Selection(DeadLetterFilter(tenant="acme")), reason="asked acme", applied=True)
+        == 1
+    )
+    assert operations.show(delivery_id).effect == "applied"
+    assert dead_letter_api(harness).discard(Selection(), reason="once more") == 0
 
 
 @pytest.mark.promise("dead-correct")
-def test_a_corrected_job_is_new_work_and_closes_the_old(desk: Desk) -> None:
-    one = bury(desk, "a")
-    desk.pass_time(SECOND)
-    made = letters(desk).correct(one, {"n": 2}, reason="the amount was text", actor="ann")
-    operations = Operations(desk.ledger)
-    old, new = operations.show(one), operations.show(made)
-    assert (old.disposition, new.disposition, operations.payload(made)[1]) == ("dead", "waiting", b'{"n":2}')
+def test_a_corrected_job_is_new_work_and_closes_the_old(harness: LedgerHarness) -> None:
+    original_id = create_dead_letter(harness, "a")
+    harness.pass_time(SECOND)
+    corrected_id = dead_letter_api(harness).correct(original_id, {"n": 2}, reason="the amount was text", actor="ann")
+    operations = Operations(harness.ledger)
+    old, new = operations.show(original_id), operations.show(corrected_id)
+    assert (old.disposition, new.disposition, operations.payload(corrected_id)[1]) == ("dead", "waiting", b'{"n":2}')
     assert [(new.handler, new.tenant, new.destination, new.policy_version)] == [
         (old.handler, old.tenant, old.destination, old.policy_version)
     ]
-    assert operations.timeline(one)[-1].text.endswith(f"the new delivery is {made}")
+    assert operations.timeline(original_id)[-1].text.endswith(f"the new delivery is {corrected_id}")
     assert operations.dead_letters().items == []
     with pytest.raises(NotFound, match="closed"):
-        letters(desk).correct(one, {"n": 3}, reason="again")
+        dead_letter_api(harness).correct(original_id, {"n": 3}, reason="again")
 
 
 @pytest.mark.promise("dead-correct")
-def test_what_may_have_taken_effect_is_not_corrected_before_somebody_has_asked(desk: Desk) -> None:
-    one = bury(desk, "a", UNSURE)
-    with pytest.raises(Conflict, match="may have taken effect") as refused:
-        letters(desk).correct(one, 2, reason="the amount was text")
-    assert str(refused.value.hint).endswith("--allow-in-doubt")
-    assert len(Operations(desk.ledger).search().items) == 1
-    letters(desk).correct(one, 2, reason="the amount was text", doubts_settled=True)
-    assert len(Operations(desk.ledger).search().items) == 2
+def test_correcting_an_ambiguous_dead_letter_requires_doubts_settled(harness: LedgerHarness) -> None:
+    delivery_id = create_dead_letter(harness, "a", UNSURE)
+    with pytest.raises(Conflict, match="may have taken effect") as raised:
+        dead_letter_api(harness).correct(delivery_id, 2, reason="the amount was text")
+    assert str(raised.value.hint).endswith("--allow-in-doubt")
+    assert len(Operations(harness.ledger).search().items) == 1
+    dead_letter_api(harness).correct(delivery_id, 2, reason="the amount was text", doubts_settled=True)
+    assert len(Operations(harness.ledger).search().items) == 2
 
 
 @pytest.mark.promise("dead-correct", "dead-discard")
 @pytest.mark.parametrize("first", ["release", "discard"])
 @pytest.mark.full_except("sqlite-release")
-def test_a_release_and_a_discard_at_once_leave_one_of_them(desk: Desk, first: str) -> None:
+def test_only_one_of_a_concurrent_replay_and_discard_wins(harness: LedgerHarness, first: str) -> None:
     """Whoever holds the delivery is done first; the other finds what then is, not what it saw before it waited."""
-    bury(desk, "a")
-    plan = Plans(desk.ledger).create(Selection(), reason="mended", start=True)
-    seen = letters(desk).preview(Selection())
-    begun, waited = threading.Event(), threading.Event()
+    create_dead_letter(harness, "a")
+    plan = Plans(harness.ledger).create(Selection(), reason="mended", start=True)
+    preview = dead_letter_api(harness).preview(Selection())
+    first_started, may_commit = threading.Event(), threading.Event()
 
     def hold(tx: Any, now: int) -> Any:
-        done = step(tx, now)
-        begun.set()
-        waited.wait(1)  # the other one is waiting for the delivery by then
-        return done
+        step_result = step(tx, now)
+        first_started.set()
+        may_commit.wait(1)  # the other one is waiting for the delivery by then
+        return step_result
 
-    releases = Releases(desk.ledger)
+    releases = Releases(harness.ledger)
     if first == "release":
         step: Any = lambda tx, now: steps.step(tx, now, plan.id, Scanner())  # noqa: E731
-        second = lambda: letters(desk).discard(Selection(), reason="test data", seen=seen)  # noqa: E731
+        second = lambda: dead_letter_api(harness).discard(Selection(), reason="test data", seen=preview)  # noqa: E731
     else:
-        step = lambda tx, now: close_letters(tx, seen.numbers, ("discarded", now, None, "ann", "test data"))  # noqa: E731
+        step = lambda tx, now: close_letters(tx, preview.numbers, ("discarded", now, None, "ann", "test data"))  # noqa: E731
         second = lambda: releases.step(plan.id)  # noqa: E731
     with ThreadPoolExecutor(2) as threads:
-        one = threads.submit(desk.ledger.transact_sync, hold, "operator")
-        begun.wait(10)
-        other = threads.submit(second)
-        waited.wait(0.2)
-        waited.set()
-        one.result()
-        assert first == "discard" or other.result() == 0
-    (letter,) = Operations(desk.ledger).dead_letters(DeadLetterFilter(state=None)).items
-    assert letter.state == ("redriven" if first == "release" else "discarded")
-    assert Plans(desk.ledger).show(plan.id).progress.released == (first == "release")
+        first_future = threads.submit(harness.ledger.transact_sync, hold, "operator")
+        first_started.wait(10)
+        second_future = threads.submit(second)
+        may_commit.wait(0.2)
+        may_commit.set()
+        first_future.result()
+        assert first == "discard" or second_future.result() == 0
+    (dead_letter,) = Operations(harness.ledger).dead_letters(DeadLetterFilter(state=None)).items
+    assert dead_letter.state == ("redriven" if first == "release" else "discarded")
+    assert Plans(harness.ledger).show(plan.id).progress.released == (first == "release")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from tests.acceptance.engine_support import assert_verified, drain
-from tests.contract.reads_support import LEDGERS, START, opened, place
+from tests.contract.reads_support import LEDGERS, START, ledger_location, opened
 
 from redrive import UNIQUE, Context, JobSpec, Redrive
 from redrive.doctor.loops import ANY_PAYLOAD, JobLink, loops
@@ -19,14 +19,21 @@ from redrive.ledger.queries import timeline
 @pytest.fixture(params=LEDGERS)
 def app(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Redrive]:
     clock = itertools.count(START, 100).__next__
-    with opened(place(request, tmp_path)) as desk, Redrive(desk.url, environment="test", clock=clock) as made:
-        yield made
-        assert_verified(made)
+    with (
+        opened(ledger_location(request, tmp_path)) as harness,
+        Redrive(harness.url, environment="test", clock=clock) as application,
+    ):
+        yield application
+        assert_verified(application)
 
 
-def looping(app: Redrive) -> dict[str, int]:
+def enqueue_loops(app: Redrive) -> dict[str, int]:
     suspects = app.diagnose().suspects
-    return {one.delivery.destination: one.alike for one in suspects if one.findings[0].rule is Rule.ENQUEUE_LOOP}
+    return {
+        suspect.delivery.destination: suspect.alike
+        for suspect in suspects
+        if suspect.findings[0].rule is Rule.ENQUEUE_LOOP
+    }
 
 
 def test_the_timeline_and_doctor_show_a_loop_through_two_handlers(app: Redrive) -> None:
@@ -46,9 +53,9 @@ def test_the_timeline_and_doctor_show_a_loop_through_two_handlers(app: Redrive) 
     app.enqueue("ping", key=UNIQUE)
     drain(app)
     facts = [app.operations.timeline(job)[0].facts for job in chain]
-    assert [one.get("parent_delivery") for one in facts] == [None, *chain[:-1]]
+    assert [entry_facts.get("parent_delivery") for entry_facts in facts] == [None, *chain[:-1]]
     assert facts[-1]["re_enqueues"] == 4
-    assert looping(app) == {"handler ping": 5}
+    assert enqueue_loops(app) == {"handler ping": 5}
 
 
 def test_a_fan_out_is_no_loop_and_hides_its_parent_from_other_tenants(app: Redrive) -> None:
@@ -63,7 +70,7 @@ def test_a_fan_out_is_no_loop_and_hides_its_parent_from_other_tenants(app: Redri
 
     parent = app.enqueue("job", key=1).delivery_id
     drain(app)
-    assert looping(app) == {}
+    assert enqueue_loops(app) == {}
     assert parent in app.operations.timeline(children[0])[0].text
     scoped = app.ledger.read_sync(lambda tx: timeline.timeline(tx, timeline.find(tx, children[0]), counted=False))
     assert parent not in repr(scoped)
@@ -72,4 +79,4 @@ def test_a_fan_out_is_no_loop_and_hides_its_parent_from_other_tenants(app: Redri
 def test_changing_payloads_need_a_longer_chain() -> None:
     links = [JobLink((n + 1).to_bytes(16), n.to_bytes(16), "page", bytes([n])) for n in range(ANY_PAYLOAD)]
     assert list(loops(links[1:])) == []
-    assert [found[:2] for found in loops(links)] == [("page", ANY_PAYLOAD)]
+    assert [loop[:2] for loop in loops(links)] == [("page", ANY_PAYLOAD)]

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, START, Desk, place
+from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, START, LedgerHarness, ledger_location
 from tests.wording import mentions
 
 from redrive.domain.delivery import Disposition, HoldReason
@@ -28,7 +28,7 @@ from redrive.ledger.opening import open_ledger
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import PauseView, TimelineEntry
 from redrive.ledger.stats.status import status
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 from redrive.operations.pausing import Pausing
 
@@ -38,15 +38,15 @@ ALL = Gate(GateKind.ALL)
 LONG = Policy(max_attempts=3, max_age=HOUR, base=30 * MINUTE, cap=HOUR, jitter=Jitter.NONE)
 
 
-class Office(Desk):
+class PauseHarness(LedgerHarness):
     """A desk with an operator at it."""
 
-    def __init__(self, where: Path | str) -> None:
-        super().__init__(where)
+    def __init__(self, location: Path | str) -> None:
+        super().__init__(location)
         self.pausing = Pausing(self.ledger)
 
-    def pause(self, gate: Gate, **more: Any) -> PauseView:
-        return self.pausing.pause(gate, reason="maintenance", actor="ada", **more)
+    def pause(self, gate: Gate, **options: Any) -> PauseView:
+        return self.pausing.pause(gate, reason="maintenance", actor="ada", **options)
 
     def resume(self, gate: Gate) -> PauseView:
         return self.pausing.resume(gate, reason="done", actor="bob")
@@ -75,19 +75,21 @@ class Office(Desk):
         seq = self.publish(key, [destination])[0]
         if not self.ask("SELECT 1 FROM @destination WHERE destination_id = ?", destination):
             row = (destination, "acme", destination, None, "https://example.com/", 1, "{}", None, None, START, START)
-            self.ledger.transact_sync(lambda tx, now: registry.insert(tx, registry.DestinationRow(*row), ["*"], POLICY))
+            self.ledger.transact_sync(
+                lambda tx, now: destinations.insert(tx, destinations.DestinationRow(*row), ["*"], POLICY)
+            )
         return seq
 
 
 @pytest.fixture(params=LEDGERS)
-def desk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Office]:
-    office = Office(place(request, tmp_path))
+def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[PauseHarness]:
+    pause_harness = PauseHarness(ledger_location(request, tmp_path))
     try:
-        yield office
-        report = verify(office.ledger)
+        yield pause_harness
+        report = verify(pause_harness.ledger)
         assert report.ok, report.problems
     finally:
-        office.close()
+        pause_harness.close()
 
 
 # --- nothing starts ----------------------------------------------------------------------------------
@@ -103,173 +105,173 @@ def desk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Office]:
     ],
     ids=["all", "handler", "destination", "tenant"],
 )
-def test_nothing_starts_under_a_pause_and_everything_beside_it_does(
-    desk: Office, gate: Gate, starts: list[str]
-) -> None:
+def test_pause_blocks_only_matching_deliveries(harness: PauseHarness, gate: Gate, starts: list[str]) -> None:
     kinds = {
-        desk.enqueue("a").seq: "plain",
-        desk.enqueue("b", destination="elsewhere").seq: "elsewhere",
-        desk.enqueue("c", tenant="other", handler="job").seq: "other",
-        desk.webhook("e", "d1"): "webhook",
+        harness.enqueue("a").seq: "plain",
+        harness.enqueue("b", destination="elsewhere").seq: "elsewhere",
+        harness.enqueue("c", tenant="other", handler="job").seq: "other",
+        harness.webhook("e", "d1"): "webhook",
     }
     if gate == HANDLER:
         del kinds[min(kinds)]
-    desk.pause(gate)
-    started = sorted(kinds[lease.seq] for lease in desk.reserve(10) if lease.seq in kinds)
+    harness.pause(gate)
+    started = sorted(kinds[lease.seq] for lease in harness.reserve(10) if lease.seq in kinds)
     expected = {"destination": ["elsewhere", "webhook"], "tenant": ["other"]}.get(gate.kind.label, starts)
     assert started == sorted(expected)
-    desk.resume(gate)
-    assert len(desk.reserve(10)) == 4 - len(started)
+    harness.resume(gate)
+    assert len(harness.reserve(10)) == 4 - len(started)
 
 
 @pytest.mark.promise("pause-in-force-at-once")
-def test_a_pause_is_in_force_for_other_connections_at_once_and_charges_nothing(desk: Office) -> None:
-    seq = desk.enqueue("a").seq
-    other = open_ledger(desk.url, "test", desk.clock)
+def test_pause_applies_to_other_connections_at_once_and_uses_no_attempt(harness: PauseHarness) -> None:
+    seq = harness.enqueue("a").seq
+    other_ledger = open_ledger(harness.url, "test", harness.clock)
     try:
-        desk.pause(TENANT)
+        harness.pause(TENANT)
         for _ in range(3):
-            assert asyncio.run(other.claim(desk.worker, [("job", 1)], LaneDemand(10), 30 * SECOND)).leases == []
-        state = desk.state(seq)
+            assert (
+                asyncio.run(other_ledger.claim(harness.worker, [("job", 1)], LaneDemand(10), 30 * SECOND)).leases == []
+            )
+        state = harness.state(seq)
         assert (state["attempt"], state["fence"], state["deferrals"]) == (0, 0, 0)
-        desk.resume(TENANT)
-        (lease,) = asyncio.run(other.claim(desk.worker, [("job", 1)], LaneDemand(10), 30 * SECOND)).leases
+        harness.resume(TENANT)
+        (lease,) = asyncio.run(other_ledger.claim(harness.worker, [("job", 1)], LaneDemand(10), 30 * SECOND)).leases
         assert lease.seq == seq
     finally:
-        other.close()
+        other_ledger.close()
 
 
 @pytest.mark.promise("pause-in-force-at-once")
 @pytest.mark.full_except("sqlite")
-def test_nothing_starts_after_a_pause_has_returned_however_many_claim(desk: Office) -> None:
+def test_nothing_starts_after_pause_returns_despite_concurrent_claims(harness: PauseHarness) -> None:
     for n in range(300):
-        desk.enqueue(f"k{n}")
-    others = [open_ledger(desk.url, "test", desk.clock) for _ in range(3)]
+        harness.enqueue(f"k{n}")
+    ledgers = [open_ledger(harness.url, "test", harness.clock) for _ in range(3)]
     stop, started, claims = threading.Event(), threading.Event(), [0, 0, 0]
 
     def claim(number: int) -> None:
         while not stop.is_set():
-            if asyncio.run(others[number].claim(desk.worker, [("job", 1)], LaneDemand(1), 30 * SECOND)).leases:
+            if asyncio.run(ledgers[number].claim(harness.worker, [("job", 1)], LaneDemand(1), 30 * SECOND)).leases:
                 started.set()
             claims[number] += 1
 
     threads = [threading.Thread(target=claim, args=(number,)) for number in range(3)]
-    fences = "SELECT sum(fence) FROM @delivery_state"
+    fence_query = "SELECT sum(fence) FROM @delivery_state"
     try:
         for thread in threads:
             thread.start()
         assert started.wait(20)
-        desk.pause(TENANT)
-        desk.enqueue("late")  # whatever is left of the others, there is something to start
-        ((after,),) = desk.ask(fences)
-        before, end = list(claims), time.monotonic() + 20
-        while any(now < was + 3 for now, was in zip(claims, before, strict=True)):
-            assert time.monotonic() < end
+        harness.pause(TENANT)
+        harness.enqueue("late")  # whatever is left of the others, there is something to start
+        ((fence_total,),) = harness.ask(fence_query)
+        before, deadline = list(claims), time.monotonic() + 20
+        while any(current < previous + 3 for current, previous in zip(claims, before, strict=True)):
+            assert time.monotonic() < deadline
             time.sleep(0.005)
-        assert desk.ask(fences) == [(after,)]
-        assert 0 < after <= 300
-        desk.pass_time(SECOND)
+        assert harness.ask(fence_query) == [(fence_total,)]
+        assert 0 < fence_total <= 300
+        harness.pass_time(SECOND)
     finally:
         stop.set()
         for thread in threads:
             thread.join()
-        for other in others:
-            other.close()
+        for ledger in ledgers:
+            ledger.close()
 
 
-def test_what_runs_when_a_pause_is_placed_runs_to_its_end(desk: Office) -> None:
-    desk.enqueue("a")
-    (lease,) = desk.reserve()
-    desk.pause(ALL)
-    desk.pass_time(SECOND)
-    desk.end(lease, BUSY)
-    desk.pass_time(HOUR // 2)
-    assert desk.reserve() == [], "its retry waits"
-    desk.resume(ALL)
-    (again,) = desk.reserve()
-    assert again.attempt == 2
+def test_running_attempt_finishes_under_a_pause(harness: PauseHarness) -> None:
+    harness.enqueue("a")
+    (lease,) = harness.reserve()
+    harness.pause(ALL)
+    harness.pass_time(SECOND)
+    harness.end(lease, BUSY)
+    harness.pass_time(HOUR // 2)
+    assert harness.reserve() == [], "its retry waits"
+    harness.resume(ALL)
+    (retry_lease,) = harness.reserve()
+    assert retry_lease.attempt == 2
 
 
 @pytest.mark.promise("pause-in-force-at-once")
-def test_a_pause_ends_by_itself(desk: Office) -> None:
-    desk.enqueue("a")
-    placed = desk.pause(TENANT, for_us=10 * MINUTE)
-    desk.pass_time(10 * MINUTE - 1)
-    desk.clean_up()
-    assert desk.reserve() == []
-    desk.pass_time(1)
-    assert len(desk.reserve()) == 1, "its time is over, whether or not anybody has written that down"
-    assert desk.pausing.active_pauses().pauses == ()
-    desk.pass_time(MINUTE)
-    desk.clean_up()
-    ((ended_at, why, by),) = desk.ask("SELECT ended_at, ended_why, ended_by FROM @pause")
-    assert (ended_at, why, by) == (placed.until_at, "the pause expired", "redrive")
-    assert desk.ask("SELECT count(*) FROM @gate") == [(0,)]
+def test_timed_pause_expires(harness: PauseHarness) -> None:
+    harness.enqueue("a")
+    pause = harness.pause(TENANT, for_us=10 * MINUTE)
+    harness.pass_time(10 * MINUTE - 1)
+    harness.clean_up()
+    assert harness.reserve() == []
+    harness.pass_time(1)
+    assert len(harness.reserve()) == 1, "its time is over, whether or not anybody has written that down"
+    assert harness.pausing.active_pauses().pauses == ()
+    harness.pass_time(MINUTE)
+    harness.clean_up()
+    ((ended_at, reason, actor),) = harness.ask("SELECT ended_at, ended_why, ended_by FROM @pause")
+    assert (ended_at, reason, actor) == (pause.until_at, "the pause expired", "redrive")
+    assert harness.ask("SELECT count(*) FROM @gate") == [(0,)]
     with pytest.raises(NotFound, match="not paused"):
-        desk.resume(TENANT)
+        harness.resume(TENANT)
 
 
-def test_what_is_paused_is_not_paused_again_by_mistake(desk: Office) -> None:
-    desk.enqueue("a")
-    first = desk.pause(TENANT, for_us=HOUR)
+def test_pausing_twice_conflicts_unless_replace_is_set(harness: PauseHarness) -> None:
+    harness.enqueue("a")
+    first = harness.pause(TENANT, for_us=HOUR)
     with pytest.raises(Conflict, match=r"ada since 2027-.*until 2027-.*: maintenance"):
-        desk.pause(TENANT, for_us=2 * HOUR)
-    desk.pause(OTHER)
-    desk.pass_time(MINUTE)
-    second = desk.pausing.pause(TENANT, reason="longer", actor="eve", for_us=3 * HOUR, replace=True)
-    assert desk.reserve() == []
-    rows = desk.ask("SELECT pause, actor, reason, ended_at, ended_by, ended_why FROM @pause ORDER BY pause")
-    assert rows[0] == (first.number, "ada", "maintenance", desk.now, "eve", "replaced: longer")
+        harness.pause(TENANT, for_us=2 * HOUR)
+    harness.pause(OTHER)
+    harness.pass_time(MINUTE)
+    second = harness.pausing.pause(TENANT, reason="longer", actor="eve", for_us=3 * HOUR, replace=True)
+    assert harness.reserve() == []
+    rows = harness.ask("SELECT pause, actor, reason, ended_at, ended_by, ended_why FROM @pause ORDER BY pause")
+    assert rows[0] == (first.number, "ada", "maintenance", harness.now, "eve", "replaced: longer")
     assert rows[2] == (second.number, "eve", "longer", None, None, None)
-    desk.pass_time(2 * HOUR)
-    assert desk.reserve() == []
-    desk.resume(OTHER)
+    harness.pass_time(2 * HOUR)
+    assert harness.reserve() == []
+    harness.resume(OTHER)
 
 
-def test_a_new_pause_takes_the_place_of_one_whose_time_is_over(desk: Office) -> None:
-    desk.pause(TENANT, for_us=MINUTE)
-    desk.pass_time(2 * MINUTE)
-    desk.pause(TENANT)
-    assert desk.ask("SELECT ended_at - paused_at, ended_why FROM @pause ORDER BY pause") == [
+def test_new_pause_replaces_an_expired_one(harness: PauseHarness) -> None:
+    harness.pause(TENANT, for_us=MINUTE)
+    harness.pass_time(2 * MINUTE)
+    harness.pause(TENANT)
+    assert harness.ask("SELECT ended_at - paused_at, ended_why FROM @pause ORDER BY pause") == [
         (MINUTE, "the pause expired"),
         (None, None),
     ]
-    desk.clean_up()
-    assert len(desk.pausing.active_pauses().pauses) == 1, "the end of the first is not the end of the second"
+    harness.clean_up()
+    assert len(harness.pausing.active_pauses().pauses) == 1, "the end of the first is not the end of the second"
 
 
-@pytest.mark.parametrize("more", [{"for_us": 0}, {"reason": " "}, {"actor": "a\nb"}], ids=str)
-def test_a_bad_pause_changes_nothing(desk: Office, more: dict[str, Any]) -> None:
+@pytest.mark.parametrize("options", [{"for_us": 0}, {"reason": " "}, {"actor": "a\nb"}], ids=str)
+def test_a_bad_pause_changes_nothing(harness: PauseHarness, options: dict[str, Any]) -> None:
     with pytest.raises(InvalidInput):
-        desk.pausing.pause(ALL, **{"reason": "x", "actor": "ada", **more})
+        harness.pausing.pause(ALL, **{"reason": "x", "actor": "ada", **options})
     with pytest.raises(InvalidInput):
-        desk.pausing.pause(Gate(GateKind.TENANT), reason="x")
-    assert desk.ask("SELECT count(*) FROM @pause") == [(0,)]
-    assert desk.ask("SELECT count(*) FROM @gate") == [(0,)]
+        harness.pausing.pause(Gate(GateKind.TENANT), reason="x")
+    assert harness.ask("SELECT count(*) FROM @pause") == [(0,)]
+    assert harness.ask("SELECT count(*) FROM @gate") == [(0,)]
 
 
-def test_who_paused_and_resumed_is_in_the_audit(desk: Office) -> None:
-    placed = desk.pause(TENANT, stop_age=True, for_us=HOUR)
-    desk.resume(TENANT)
-    rows = desk.ask("SELECT actor, action, target, reason, before, after FROM @audit ORDER BY audit")
-    (ada, bob) = rows[-2:]
-    assert ada[:4] == ("ada", "gate.paused", "tenant acme", "maintenance")
-    assert json.loads(ada[5]) == {"age": "stop", "pause": placed.number, "until": "2027-01-15T09:00:00.000000Z"}
-    assert bob[:4] == ("bob", "gate.resumed", "tenant acme", "done")
+def test_pause_and_resume_are_audited(harness: PauseHarness) -> None:
+    pause = harness.pause(TENANT, stop_age=True, for_us=HOUR)
+    harness.resume(TENANT)
+    rows = harness.ask("SELECT actor, action, target, reason, before, after FROM @audit ORDER BY audit")
+    (pause_row, resume_row) = rows[-2:]
+    assert pause_row[:4] == ("ada", "gate.paused", "tenant acme", "maintenance")
+    assert json.loads(pause_row[5]) == {"age": "stop", "pause": pause.number, "until": "2027-01-15T09:00:00.000000Z"}
+    assert resume_row[:4] == ("bob", "gate.resumed", "tenant acme", "done")
 
 
-def test_a_credential_scope_is_paused_for_all_its_destinations(desk: Office) -> None:
-    desk.webhook("e1", "d1")
-    desk.change("UPDATE @destination SET credential = 'keys'")
+def test_a_credential_scope_is_paused_for_all_its_destinations(harness: PauseHarness) -> None:
+    harness.webhook("e1", "d1")
+    harness.change("UPDATE @destination SET credential = 'keys'")
     gate = Gate(GateKind.CREDENTIAL, "keys")
-    desk.pause(gate, stop_age=True)
-    assert desk.reserve() == []
-    assert desk.pausing.active_pauses().over("webhook", "d1", "acme") == list(desk.pausing.active_pauses().pauses)
-    assert desk.pausing.active_pauses().over("job", "d1", "acme") == []
-    desk.pass_time(2 * HOUR)
-    desk.reap()
-    desk.resume(gate)
-    assert len(desk.reserve()) == 1
+    harness.pause(gate, stop_age=True)
+    assert harness.reserve() == []
+    assert harness.pausing.active_pauses().over("webhook", "d1", "acme") == list(harness.pausing.active_pauses().pauses)
+    assert harness.pausing.active_pauses().over("job", "d1", "acme") == []
+    harness.pass_time(2 * HOUR)
+    harness.reap()
+    harness.resume(gate)
+    assert len(harness.reserve()) == 1
 
 
 # --- ages --------------------------------------------------------------------------------------------
@@ -277,162 +279,164 @@ def test_a_credential_scope_is_paused_for_all_its_destinations(desk: Office) -> 
 
 @pytest.mark.promise("pause-age-fixed")
 @pytest.mark.full_except("sqlite")
-def test_ages_run_on_unless_the_pause_says_otherwise(desk: Office) -> None:
-    seq = desk.enqueue("a").seq
-    desk.pause(TENANT)
-    desk.pass_time(HOUR)
-    desk.reap()
-    assert desk.state(seq)["disposition"] == Disposition.DEAD
-    assert desk.given(seq) == []
+def test_deliveries_age_during_a_pause_by_default(harness: PauseHarness) -> None:
+    seq = harness.enqueue("a").seq
+    harness.pause(TENANT)
+    harness.pass_time(HOUR)
+    harness.reap()
+    assert harness.state(seq)["disposition"] == Disposition.DEAD
+    assert harness.given(seq) == []
 
 
 @pytest.mark.promise("pause-age-fixed")
-@pytest.mark.parametrize("reaping", [0, 1, 7])
+@pytest.mark.parametrize("reap_count", [0, 1, 7])
 @pytest.mark.full_except("sqlite")
-def test_what_waits_under_a_stopped_age_has_as_much_left_as_it_had(desk: Office, reaping: int) -> None:
-    before = desk.enqueue("a").seq
-    desk.pass_time(20 * MINUTE)
-    desk.pause(TENANT, stop_age=True)
-    desk.pass_time(MINUTE)
-    under = desk.enqueue("b").seq
-    later = desk.enqueue("c", delay_us=10 * HOUR).seq
-    untouched = desk.state(later)
-    beside = desk.enqueue("d", tenant="other").seq
-    for _ in range(reaping):
-        desk.pass_time(5 * HOUR // reaping)
-        desk.reap()
-    desk.pass_time(0 if reaping else 5 * HOUR)
-    assert desk.state(before)["disposition"] == Disposition.WAITING
-    assert desk.state(beside)["disposition"] == (Disposition.DEAD if reaping else Disposition.WAITING)
-    desk.resume(TENANT)
-    assert (desk.left(before), desk.left(under)) == (40 * MINUTE, HOUR)
-    assert desk.state(later) == untouched, "its age had not begun"
-    desk.pass_time(40 * MINUTE)
-    desk.reap()
-    assert desk.state(before)["disposition"] == Disposition.DEAD
-    assert desk.state(under)["disposition"] == Disposition.WAITING
+def test_stop_age_pause_preserves_the_remaining_age(harness: PauseHarness, reap_count: int) -> None:
+    before = harness.enqueue("a").seq
+    harness.pass_time(20 * MINUTE)
+    harness.pause(TENANT, stop_age=True)
+    harness.pass_time(MINUTE)
+    during = harness.enqueue("b").seq
+    later = harness.enqueue("c", delay_us=10 * HOUR).seq
+    untouched = harness.state(later)
+    other_tenant_seq = harness.enqueue("d", tenant="other").seq
+    for _ in range(reap_count):
+        harness.pass_time(5 * HOUR // reap_count)
+        harness.reap()
+    harness.pass_time(0 if reap_count else 5 * HOUR)
+    assert harness.state(before)["disposition"] == Disposition.WAITING
+    assert harness.state(other_tenant_seq)["disposition"] == (Disposition.DEAD if reap_count else Disposition.WAITING)
+    harness.resume(TENANT)
+    assert (harness.left(before), harness.left(during)) == (40 * MINUTE, HOUR)
+    assert harness.state(later) == untouched, "its age had not begun"
+    harness.pass_time(40 * MINUTE)
+    harness.reap()
+    assert harness.state(before)["disposition"] == Disposition.DEAD
+    assert harness.state(during)["disposition"] == Disposition.WAITING
 
 
-def test_an_age_that_had_run_out_before_the_pause_is_not_given_back(desk: Office) -> None:
-    seq = desk.enqueue("a").seq
-    desk.pass_time(HOUR)
-    desk.pause(TENANT, stop_age=True)
-    desk.pass_time(MINUTE)
-    desk.reap()
-    assert desk.state(seq)["disposition"] == Disposition.DEAD
-    assert desk.given(seq) == []
+def test_age_that_expired_before_the_pause_is_not_extended(harness: PauseHarness) -> None:
+    seq = harness.enqueue("a").seq
+    harness.pass_time(HOUR)
+    harness.pause(TENANT, stop_age=True)
+    harness.pass_time(MINUTE)
+    harness.reap()
+    assert harness.state(seq)["disposition"] == Disposition.DEAD
+    assert harness.given(seq) == []
 
 
 @pytest.mark.promise("pause-age-fixed")
-def test_two_pauses_at_once_count_once(desk: Office) -> None:
-    seq = desk.enqueue("a").seq
-    desk.pause(TENANT, stop_age=True)
-    desk.pass_time(30 * MINUTE)
-    desk.pause(DESTINATION, stop_age=True)
-    desk.pass_time(30 * MINUTE)
-    desk.reap()
-    desk.pass_time(30 * MINUTE)
-    desk.resume(TENANT)
-    desk.pass_time(30 * MINUTE)
-    desk.resume(DESTINATION)
-    assert sum(desk.given(seq)) == 2 * HOUR
-    assert desk.left(seq) == HOUR
+def test_overlapping_pauses_extend_the_age_once(harness: PauseHarness) -> None:
+    seq = harness.enqueue("a").seq
+    harness.pause(TENANT, stop_age=True)
+    harness.pass_time(30 * MINUTE)
+    harness.pause(DESTINATION, stop_age=True)
+    harness.pass_time(30 * MINUTE)
+    harness.reap()
+    harness.pass_time(30 * MINUTE)
+    harness.resume(TENANT)
+    harness.pass_time(30 * MINUTE)
+    harness.resume(DESTINATION)
+    assert sum(harness.given(seq)) == 2 * HOUR
+    assert harness.left(seq) == HOUR
 
 
 @pytest.mark.promise("pause-age-fixed")
 @pytest.mark.parametrize("gap", [0, 10 * MINUTE])
-def test_a_pause_whose_ages_come_late_counts_to_its_end_and_no_further(desk: Office, gap: int) -> None:
+def test_late_age_extension_counts_only_up_to_the_end_of_the_pause(harness: PauseHarness, gap: int) -> None:
     """The first ends by the clock and is given back later, when another has begun."""
-    seq = desk.enqueue("a").seq
-    desk.pause(TENANT, stop_age=True, for_us=30 * MINUTE)
-    desk.pass_time(30 * MINUTE + gap)
-    desk.pause(HANDLER, stop_age=True)
-    desk.pass_time(20 * MINUTE)
-    desk.clean_up()
-    desk.pass_time(30 * MINUTE)
-    desk.resume(HANDLER)
-    assert sum(desk.given(seq)) == 80 * MINUTE
-    assert desk.left(seq) == HOUR - gap
+    seq = harness.enqueue("a").seq
+    harness.pause(TENANT, stop_age=True, for_us=30 * MINUTE)
+    harness.pass_time(30 * MINUTE + gap)
+    harness.pause(HANDLER, stop_age=True)
+    harness.pass_time(20 * MINUTE)
+    harness.clean_up()
+    harness.pass_time(30 * MINUTE)
+    harness.resume(HANDLER)
+    assert sum(harness.given(seq)) == 80 * MINUTE
+    assert harness.left(seq) == HOUR - gap
 
 
 @pytest.mark.promise("pause-age-fixed")
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.full_except("sqlite-1")
-def test_an_age_is_the_time_that_no_stopping_pause_stood_over(desk: Office, seed: int) -> None:
+def test_age_counts_only_time_outside_stop_age_pauses(harness: PauseHarness, seed: int) -> None:
     """At random, against a count of minutes: what dies, when, and what is left of the rest."""
     rng = random.Random(seed)
     gates = [ALL, HANDLER, DESTINATION, TENANT, OTHER]
     ages = {
-        desk.enqueue(f"k{n}", policy=Policy(max_age=age * MINUTE)).seq: age for n, age in enumerate((5, 20, 60, 999))
+        harness.enqueue(f"k{n}", policy=Policy(max_age=age * MINUTE)).seq: age for n, age in enumerate((5, 20, 60, 999))
     }
-    stops: dict[Gate, tuple[bool, int | None]] = {}
-    minute = aged = 0
+    active_pauses: dict[Gate, tuple[bool, int | None]] = {}
+    minute = aged_min = 0
     for _ in range(60):
         gate = rng.choice(gates)
-        if gate in stops and rng.random() < 0.6:
-            desk.resume(gate)
-            del stops[gate]
+        if gate in active_pauses and rng.random() < 0.6:
+            harness.resume(gate)
+            del active_pauses[gate]
         else:
-            stop, lasts = rng.random() < 0.7, rng.choice((None, 1, 3, 8))
-            for_us = None if lasts is None else lasts * MINUTE
-            desk.pause(gate, stop_age=stop, for_us=for_us, replace=gate in stops)
-            stops[gate] = stop, None if lasts is None else minute + lasts
+            stop, duration_min = rng.random() < 0.7, rng.choice((None, 1, 3, 8))
+            for_us = None if duration_min is None else duration_min * MINUTE
+            harness.pause(gate, stop_age=stop, for_us=for_us, replace=gate in active_pauses)
+            active_pauses[gate] = stop, None if duration_min is None else minute + duration_min
         for _ in range(rng.randrange(4)):
-            aged += not any(stop for gate, (stop, _) in stops.items() if gate != OTHER)
-            desk.pass_time(MINUTE)
+            aged_min += not any(stop for gate, (stop, _) in active_pauses.items() if gate != OTHER)
+            harness.pass_time(MINUTE)
             minute += 1
-            stops = {gate: (stop, end) for gate, (stop, end) in stops.items() if end is None or end > minute}
+            active_pauses = {
+                gate: (stop, end) for gate, (stop, end) in active_pauses.items() if end is None or end > minute
+            }
             if rng.random() < 0.5:
-                desk.clean_up()
-            desk.reap()
-            dead = {seq for (seq,) in desk.ask("SELECT seq FROM @delivery_state WHERE disposition = 4")}
-            assert dead == {seq for seq, age in ages.items() if aged >= age}
-    for gate in list(stops):
-        desk.resume(gate)
-    desk.clean_up()
-    assert {seq: desk.left(seq) for seq in ages if seq not in dead} == {
-        seq: (age - aged) * MINUTE for seq, age in ages.items() if seq not in dead
+                harness.clean_up()
+            harness.reap()
+            dead = {seq for (seq,) in harness.ask("SELECT seq FROM @delivery_state WHERE disposition = 4")}
+            assert dead == {seq for seq, age in ages.items() if aged_min >= age}
+    for gate in list(active_pauses):
+        harness.resume(gate)
+    harness.clean_up()
+    assert {seq: harness.left(seq) for seq in ages if seq not in dead} == {
+        seq: (age - aged_min) * MINUTE for seq, age in ages.items() if seq not in dead
     }
 
 
-def test_a_replaced_pause_counts_once(desk: Office) -> None:
-    seq = desk.enqueue("a").seq
-    desk.pause(TENANT, stop_age=True)
-    desk.pass_time(3 * HOUR)
-    desk.pause(TENANT, stop_age=True, replace=True)
-    desk.pass_time(3 * HOUR)
-    desk.reap()
-    desk.clean_up()
-    desk.pass_time(3 * HOUR)
-    desk.resume(TENANT)
-    assert desk.left(seq) == HOUR
+def test_a_replaced_pause_counts_once(harness: PauseHarness) -> None:
+    seq = harness.enqueue("a").seq
+    harness.pause(TENANT, stop_age=True)
+    harness.pass_time(3 * HOUR)
+    harness.pause(TENANT, stop_age=True, replace=True)
+    harness.pass_time(3 * HOUR)
+    harness.reap()
+    harness.clean_up()
+    harness.pass_time(3 * HOUR)
+    harness.resume(TENANT)
+    assert harness.left(seq) == HOUR
 
 
-def test_until_an_ended_pause_is_given_back_nothing_of_it_expires(desk: Office) -> None:
-    seq = desk.enqueue("a").seq
-    desk.pause(TENANT, stop_age=True, for_us=5 * HOUR)
-    desk.pass_time(5 * HOUR + MINUTE)
-    desk.reap()
-    assert desk.state(seq)["disposition"] == Disposition.WAITING
-    assert desk.left(seq) == HOUR - MINUTE
-    desk.clean_up()
-    assert desk.given(seq) == [5 * HOUR], "once"
+def test_nothing_expires_before_an_ended_pause_has_extended_ages(harness: PauseHarness) -> None:
+    seq = harness.enqueue("a").seq
+    harness.pause(TENANT, stop_age=True, for_us=5 * HOUR)
+    harness.pass_time(5 * HOUR + MINUTE)
+    harness.reap()
+    assert harness.state(seq)["disposition"] == Disposition.WAITING
+    assert harness.left(seq) == HOUR - MINUTE
+    harness.clean_up()
+    assert harness.given(seq) == [5 * HOUR], "once"
 
 
 @pytest.mark.parametrize("gate", [ALL, TENANT, DESTINATION, HANDLER], ids=lambda gate: gate.kind.label)
 @pytest.mark.full_except("sqlite")
-def test_what_a_dead_resumer_left_is_finished_by_any_worker(
-    desk: Office, gate: Gate, monkeypatch: pytest.MonkeyPatch
+def test_cleanup_finishes_age_extensions_after_an_interrupted_resume(
+    harness: PauseHarness, gate: Gate, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(pauses, "CHUNK", 3)
     monkeypatch.setattr(pauses, "WINDOW", 5)
-    seqs = [desk.enqueue(f"k{n}").seq for n in range(4)]
-    beside = [desk.enqueue(f"o{n}", tenant="other", destination="elsewhere").seq for n in range(8)]
-    ended = [desk.attempt(REFUSED).seq for _ in range(2)]
-    seqs = [seq for seq in seqs if seq not in ended] + [desk.enqueue(f"l{n}").seq for n in range(9)]
-    desk.pause(gate, stop_age=True)
-    desk.pass_time(30 * MINUTE)
-    lefts = {seq: desk.left(seq) for seq in seqs}
+    seqs = [harness.enqueue(f"k{n}").seq for n in range(4)]
+    other_seqs = [harness.enqueue(f"o{n}", tenant="other", destination="elsewhere").seq for n in range(8)]
+    ended = [harness.attempt(REFUSED).seq for _ in range(2)]
+    seqs = [seq for seq in seqs if seq not in ended] + [harness.enqueue(f"l{n}").seq for n in range(9)]
+    harness.pause(gate, stop_age=True)
+    harness.pass_time(30 * MINUTE)
+    remaining_before = {seq: harness.left(seq) for seq in seqs}
 
     class Died(Exception):
         pass
@@ -441,77 +445,79 @@ def test_what_a_dead_resumer_left_is_finished_by_any_worker(
         raise Died
 
     with pytest.raises(Died):
-        desk.pausing.resume(gate, reason="done", actor="bob", progress=die)
-    given = [seq for seq in seqs if desk.given(seq)]
-    assert len(given) < len(seqs), "the rest is still to do"
-    desk.clean_up()
-    assert {seq: desk.left(seq) for seq in seqs} == {seq: left + 30 * MINUTE for seq, left in lefts.items()}
-    assert all(desk.given(seq) == [30 * MINUTE] for seq in seqs)
-    others = [seq for seq in beside if desk.given(seq)]
-    assert others == ([seq for seq in beside if seq not in ended] if gate in (ALL, HANDLER) else [])
-    assert not any(desk.given(seq) for seq in ended)
-    ((swept,),) = desk.ask("SELECT swept_at FROM @pause")
-    assert swept == desk.now
-    assert not clean_up(desk.ledger)
+        harness.pausing.resume(gate, reason="done", actor="bob", progress=die)
+    extended = [seq for seq in seqs if harness.given(seq)]
+    assert len(extended) < len(seqs), "the rest is still to do"
+    harness.clean_up()
+    assert {seq: harness.left(seq) for seq in seqs} == {
+        seq: remaining_us + 30 * MINUTE for seq, remaining_us in remaining_before.items()
+    }
+    assert all(harness.given(seq) == [30 * MINUTE] for seq in seqs)
+    extended_others = [seq for seq in other_seqs if harness.given(seq)]
+    assert extended_others == ([seq for seq in other_seqs if seq not in ended] if gate in (ALL, HANDLER) else [])
+    assert not any(harness.given(seq) for seq in ended)
+    ((swept_at,),) = harness.ask("SELECT swept_at FROM @pause")
+    assert swept_at == harness.now
+    assert not clean_up(harness.ledger)
 
 
-def test_what_starts_before_its_age_is_given_back_does_not_lose_it(desk: Office) -> None:
+def test_delivery_claimed_before_its_age_extension_still_gets_it(harness: PauseHarness) -> None:
     """A claim may come between the end of a pause and the giving back; what comes of it is as if it had not."""
     policy = Policy(max_attempts=3, max_age=HOUR, base=20 * MINUTE, cap=HOUR, jitter=Jitter.NONE)
-    short, long = desk.enqueue("a", policy=policy).seq, desk.enqueue("b", policy=LONG).seq
-    desk.pause(TENANT, stop_age=True, for_us=35 * MINUTE)
-    desk.pass_time(35 * MINUTE)
-    leases = {lease.seq: lease for lease in desk.reserve(5)}
-    desk.clean_up()
-    assert desk.ask("SELECT swept_at FROM @pause") == [(None,)], "it waits for them"
-    desk.end(leases[short], BUSY)
-    desk.end(leases[long], BUSY)
-    assert desk.state(long)["disposition"] == Disposition.WAITING, "its retry is beyond what was its deadline"
-    assert desk.given(long) == [35 * MINUTE]
-    desk.clean_up()
-    assert desk.ask("SELECT swept_at FROM @pause") == [(desk.now,)]
-    assert (desk.left(short), desk.left(long)) == (HOUR, HOUR)
+    short, long = harness.enqueue("a", policy=policy).seq, harness.enqueue("b", policy=LONG).seq
+    harness.pause(TENANT, stop_age=True, for_us=35 * MINUTE)
+    harness.pass_time(35 * MINUTE)
+    leases = {lease.seq: lease for lease in harness.reserve(5)}
+    harness.clean_up()
+    assert harness.ask("SELECT swept_at FROM @pause") == [(None,)], "it waits for them"
+    harness.end(leases[short], BUSY)
+    harness.end(leases[long], BUSY)
+    assert harness.state(long)["disposition"] == Disposition.WAITING, "its retry is beyond what was its deadline"
+    assert harness.given(long) == [35 * MINUTE]
+    harness.clean_up()
+    assert harness.ask("SELECT swept_at FROM @pause") == [(harness.now,)]
+    assert (harness.left(short), harness.left(long)) == (HOUR, HOUR)
 
 
-def test_what_is_being_attempted_is_not_extended(desk: Office) -> None:
-    seq = desk.enqueue("a").seq
-    (lease,) = desk.reserve(lease_us=50 * MINUTE)
-    desk.pause(TENANT, stop_age=True)
-    desk.pass_time(30 * MINUTE)
-    desk.resume(TENANT)
-    assert desk.given(seq) == []
-    desk.end(lease, OK)
+def test_age_of_a_running_delivery_is_not_extended(harness: PauseHarness) -> None:
+    seq = harness.enqueue("a").seq
+    (lease,) = harness.reserve(lease_us=50 * MINUTE)
+    harness.pause(TENANT, stop_age=True)
+    harness.pass_time(30 * MINUTE)
+    harness.resume(TENANT)
+    assert harness.given(seq) == []
+    harness.end(lease, OK)
 
 
-def test_a_later_generation_has_an_age_of_its_own(desk: Office) -> None:
-    seq = desk.enqueue("a").seq
-    desk.pause(TENANT, stop_age=True)
-    desk.pass_time(10 * MINUTE)
-    desk.resume(TENANT)
-    desk.attempt(REFUSED)
-    desk.pass_time(5 * HOUR)
-    desk.pause(TENANT, stop_age=True)
-    desk.pass_time(MINUTE)
-    desk.redrive(seq)
-    desk.pass_time(2 * HOUR)
-    desk.reap()
-    desk.resume(TENANT)
-    assert desk.left(seq) == HOUR
-    desk.attempt(OK)
+def test_a_later_generation_has_an_age_of_its_own(harness: PauseHarness) -> None:
+    seq = harness.enqueue("a").seq
+    harness.pause(TENANT, stop_age=True)
+    harness.pass_time(10 * MINUTE)
+    harness.resume(TENANT)
+    harness.attempt(REFUSED)
+    harness.pass_time(5 * HOUR)
+    harness.pause(TENANT, stop_age=True)
+    harness.pass_time(MINUTE)
+    harness.redrive(seq)
+    harness.pass_time(2 * HOUR)
+    harness.reap()
+    harness.resume(TENANT)
+    assert harness.left(seq) == HOUR
+    harness.attempt(OK)
 
 
-def test_verify_derives_the_deadline_from_what_was_given(desk: Office) -> None:
-    seq = desk.enqueue("a").seq
-    desk.pause(TENANT, stop_age=True)
-    desk.pass_time(10 * MINUTE)
-    desk.resume(TENANT)
+def test_verify_derives_the_deadline_from_age_extensions(harness: PauseHarness) -> None:
+    seq = harness.enqueue("a").seq
+    harness.pause(TENANT, stop_age=True)
+    harness.pass_time(10 * MINUTE)
+    harness.resume(TENANT)
     extend = "UPDATE @delivery_state SET deadline_at = deadline_at + ? WHERE seq = ?"
-    desk.change(extend, 1, seq)
-    assert [problem.rule for problem in verify(desk.ledger).problems] == ["grant"]
-    desk.change(
+    harness.change(extend, 1, seq)
+    assert [problem.rule for problem in verify(harness.ledger).problems] == ["grant"]
+    harness.change(
         "INSERT INTO @transition (seq, at, kind, generation, fence, amount) VALUES (?, ?, 'age_extended', 0, 0, 1)",
         seq,
-        desk.now,
+        harness.now,
     )
 
 
@@ -519,133 +525,139 @@ def test_verify_derives_the_deadline_from_what_was_given(desk: Office) -> None:
 
 
 @pytest.mark.promise("pause-in-force-at-once")
-def test_status_lists_pauses_and_a_history_shows_those_that_stood_over_it(desk: Office) -> None:
-    early = desk.enqueue("a").seq
-    desk.attempt(OK)
-    seq = desk.enqueue("b").seq
-    desk.pass_time(MINUTE)
-    since = desk.now
-    desk.pause(TENANT, for_us=HOUR, stop_age=True)
-    desk.pause(OTHER)
-    view = desk.ledger.read_sync(lambda tx: status(tx, desk.now))
+def test_status_lists_pauses_and_the_timeline_shows_matching_ones(harness: PauseHarness) -> None:
+    early = harness.enqueue("a").seq
+    harness.attempt(OK)
+    seq = harness.enqueue("b").seq
+    harness.pass_time(MINUTE)
+    since = harness.now
+    harness.pause(TENANT, for_us=HOUR, stop_age=True)
+    harness.pause(OTHER)
+    view = harness.ledger.read_sync(lambda tx: status(tx, harness.now))
     first, second = (pause.as_dict() for pause in view.pauses)
     assert (first["kind"], first["name"], first["actor"], first["reason"]) == ("tenant", "acme", "ada", "maintenance")
     assert (first["age"], first["until_at"], second["until_at"]) == ("stop", "2027-01-15T09:01:00.010000Z", None)
-    desk.pass_time(MINUTE)
-    desk.resume(TENANT)
-    desk.resume(OTHER)
-    assert desk.ledger.read_sync(lambda tx: status(tx, desk.now)).pauses == ()
-    assert [e.kind for e in desk.history(early) if e.kind in ("paused", "resumed")] == []
-    entries = {entry.kind: entry for entry in desk.history(seq)}
-    paused, resumed, given = entries["paused"], entries["resumed"], entries["age_extended"]
-    assert (paused.at, resumed.at, given.at) == (since, since + MINUTE, since + MINUTE)
+    harness.pass_time(MINUTE)
+    harness.resume(TENANT)
+    harness.resume(OTHER)
+    assert harness.ledger.read_sync(lambda tx: status(tx, harness.now)).pauses == ()
+    assert [
+        timeline_entry.kind for timeline_entry in harness.history(early) if timeline_entry.kind in ("paused", "resumed")
+    ] == []
+    entries = {entry.kind: entry for entry in harness.history(seq)}
+    paused, resumed, extended = entries["paused"], entries["resumed"], entries["age_extended"]
+    assert (paused.at, resumed.at, extended.at) == (since, since + MINUTE, since + MINUTE)
     assert "tenant acme paused by ada" in paused.text
     assert "maintenance" in paused.text
     assert "until 2027-01-15T09:01:00.010000Z" in paused.text
     assert (paused.facts["actor"], paused.facts["age"]) == ("ada", "stop")
     assert mentions(resumed.text, "tenant acme", "resumed", "bob", "done")
-    assert given.facts["extended_us"] == MINUTE
-    json.dumps([entry.as_dict() for entry in desk.history(seq)])
+    assert extended.facts["extended_us"] == MINUTE
+    json.dumps([entry.as_dict() for entry in harness.history(seq)])
 
 
 # --- one delivery ------------------------------------------------------------------------------------
 
 
 @pytest.mark.promise("one-delivery-held")
-def test_a_held_delivery_is_not_started_and_what_is_beside_it_is(desk: Office) -> None:
-    suspect, valid = desk.enqueue("a").seq, desk.enqueue("b").seq
-    desk.pausing.hold(desk.name(suspect), reason="suspect", actor="ada")
-    assert [lease.seq for lease in desk.reserve(5)] == [valid]
+def test_held_delivery_is_skipped_while_others_are_claimed(harness: PauseHarness) -> None:
+    suspect, valid = harness.enqueue("a").seq, harness.enqueue("b").seq
+    harness.pausing.hold(harness.name(suspect), reason="suspect", actor="ada")
+    assert [lease.seq for lease in harness.reserve(5)] == [valid]
     with pytest.raises(Conflict, match=r"held, by ada since .*: suspect"):
-        desk.pausing.hold(desk.name(suspect), reason="again", actor="bob")
-    assert verify(desk.ledger).ok
-    assert desk.ledger.read_sync(lambda tx: status(tx, desk.now)).held.count == 1
-    assert desk.pausing.release(desk.name(suspect), reason="fine", actor="bob") is True
-    assert [lease.seq for lease in desk.reserve(5)] == [suspect]
-    entries = [(e.kind, e.text, e.facts.get("hold")) for e in desk.history(suspect) if e.kind in ("held", "released")]
+        harness.pausing.hold(harness.name(suspect), reason="again", actor="bob")
+    assert verify(harness.ledger).ok
+    assert harness.ledger.read_sync(lambda tx: status(tx, harness.now)).held.count == 1
+    assert harness.pausing.release(harness.name(suspect), reason="fine", actor="bob") is True
+    assert [lease.seq for lease in harness.reserve(5)] == [suspect]
+    entries = [
+        (entry.kind, entry.text, entry.facts.get("hold"))
+        for entry in harness.history(suspect)
+        if entry.kind in ("held", "released")
+    ]
     assert entries == [("held", "held by ada: suspect", "operator"), ("released", "released by bob: fine", None)]
 
 
-def test_a_held_delivery_ages_and_dies_as_any_other(desk: Office) -> None:
-    seq = desk.enqueue("a").seq
-    desk.pausing.hold(desk.name(seq), reason="suspect")
-    desk.pass_time(HOUR)
-    desk.reap()
-    state = desk.state(seq)
+def test_held_delivery_is_dead_lettered_at_max_age(harness: PauseHarness) -> None:
+    seq = harness.enqueue("a").seq
+    harness.pausing.hold(harness.name(seq), reason="suspect")
+    harness.pass_time(HOUR)
+    harness.reap()
+    state = harness.state(seq)
     assert (state["disposition"], state["hold"], state["last_category"]) == (Disposition.DEAD, 0, "age")
     with pytest.raises(Conflict, match="already ended as dead"):
-        desk.pausing.release(desk.name(seq), reason="x")
+        harness.pausing.release(harness.name(seq), reason="x")
 
 
-def test_a_held_delivery_can_be_cancelled(desk: Office) -> None:
-    seq = desk.enqueue("a").seq
-    desk.pausing.hold(desk.name(seq), reason="suspect")
-    desk.cancel(seq)
-    assert (desk.state(seq)["disposition"], desk.state(seq)["hold"]) == (Disposition.CANCELLED, 0)
+def test_a_held_delivery_can_be_cancelled(harness: PauseHarness) -> None:
+    seq = harness.enqueue("a").seq
+    harness.pausing.hold(harness.name(seq), reason="suspect")
+    harness.cancel(seq)
+    assert (harness.state(seq)["disposition"], harness.state(seq)["hold"]) == (Disposition.CANCELLED, 0)
 
 
-def test_what_is_being_attempted_is_held_once_that_has_ended(desk: Office) -> None:
-    seq = desk.enqueue("a").seq
-    (lease,) = desk.reserve()
+def test_running_delivery_can_be_held_only_after_its_attempt_ends(harness: PauseHarness) -> None:
+    seq = harness.enqueue("a").seq
+    (lease,) = harness.reserve()
     with pytest.raises(Conflict, match="being attempted"):
-        desk.pausing.hold(desk.name(seq), reason="suspect")
-    assert desk.history(seq)[-1].kind == "leased", "nothing was written"
-    desk.end(lease, BUSY)
-    desk.pausing.hold(desk.name(seq), reason="suspect")
-    desk.pass_time(MINUTE)
-    assert desk.reserve() == []
-    assert verify(desk.ledger).ok
-    desk.pausing.release(desk.name(seq), reason="fine")
-    assert desk.attempt(OK).attempt == 2
+        harness.pausing.hold(harness.name(seq), reason="suspect")
+    assert harness.history(seq)[-1].kind == "leased", "nothing was written"
+    harness.end(lease, BUSY)
+    harness.pausing.hold(harness.name(seq), reason="suspect")
+    harness.pass_time(MINUTE)
+    assert harness.reserve() == []
+    assert verify(harness.ledger).ok
+    harness.pausing.release(harness.name(seq), reason="fine")
+    assert harness.attempt(OK).attempt == 2
 
 
-def disable(desk: Office, destination: str, enabled: bool) -> None:
+def disable(harness: PauseHarness, destination: str, enabled: bool) -> None:
     def operation(tx: Tx, now: int) -> None:
-        registry.set_enabled(tx, destination, enabled, now, None if enabled else "test")
+        destinations.set_enabled(tx, destination, enabled, now, None if enabled else "test")
 
-    desk.ledger.transact_sync(operation)
-    desk.hold(destination, not enabled)
+    harness.ledger.transact_sync(operation)
+    harness.hold(destination, not enabled)
 
 
 @pytest.mark.promise("one-delivery-held")
 @pytest.mark.parametrize("order", ["held_then_disabled", "disabled_then_held"])
 @pytest.mark.full_except("sqlite")
-def test_a_destinations_hold_and_an_operators_do_not_undo_each_other(desk: Office, order: str) -> None:
-    held = desk.webhook("e1", "d1")
-    name = desk.name(held)
-    other = desk.webhook("e2", "d1")
+def test_destination_hold_and_operator_hold_are_independent(harness: PauseHarness, order: str) -> None:
+    held = harness.webhook("e1", "d1")
+    name = harness.name(held)
+    other_seq = harness.webhook("e2", "d1")
     if order == "held_then_disabled":
-        desk.pausing.hold(name, reason="suspect")
-        disable(desk, "d1", False)
+        harness.pausing.hold(name, reason="suspect")
+        disable(harness, "d1", False)
     else:
-        disable(desk, "d1", False)
-        desk.pausing.hold(name, reason="suspect")
-    assert (desk.state(held)["hold"], desk.state(other)["hold"]) == (
+        disable(harness, "d1", False)
+        harness.pausing.hold(name, reason="suspect")
+    assert (harness.state(held)["hold"], harness.state(other_seq)["hold"]) == (
         HoldReason.OPERATOR,
         HoldReason.DESTINATION_DISABLED,
     )
-    assert verify(desk.ledger).ok
-    with pytest.raises(Conflict, match="its destination is disabled") as refused:
-        desk.pausing.release(desk.name(other), reason="x")
-    assert str(refused.value.hint).endswith(": redrive destination enable d1 --tenant acme")
-    disable(desk, "d1", True)
-    assert (desk.state(held)["hold"], desk.state(other)["hold"]) == (HoldReason.OPERATOR, HoldReason.NONE)
-    disable(desk, "d1", False)
-    assert desk.pausing.release(name, reason="fine") is False
-    assert desk.state(held)["hold"] == HoldReason.DESTINATION_DISABLED
-    assert verify(desk.ledger).ok
-    disable(desk, "d1", True)
-    assert desk.state(held)["hold"] == HoldReason.NONE
-    assert len(desk.reserve(5)) == 2
+    assert verify(harness.ledger).ok
+    with pytest.raises(Conflict, match="its destination is disabled") as raised:
+        harness.pausing.release(harness.name(other_seq), reason="x")
+    assert str(raised.value.hint).endswith(": redrive destination enable d1 --tenant acme")
+    disable(harness, "d1", True)
+    assert (harness.state(held)["hold"], harness.state(other_seq)["hold"]) == (HoldReason.OPERATOR, HoldReason.NONE)
+    disable(harness, "d1", False)
+    assert harness.pausing.release(name, reason="fine") is False
+    assert harness.state(held)["hold"] == HoldReason.DESTINATION_DISABLED
+    assert verify(harness.ledger).ok
+    disable(harness, "d1", True)
+    assert harness.state(held)["hold"] == HoldReason.NONE
+    assert len(harness.reserve(5)) == 2
 
 
-def test_what_nobody_holds_is_not_released(desk: Office) -> None:
-    seq = desk.enqueue("a").seq
+def test_invalid_hold_and_release_requests_are_rejected(harness: PauseHarness) -> None:
+    seq = harness.enqueue("a").seq
     with pytest.raises(Conflict, match="not held"):
-        desk.pausing.release(desk.name(seq), reason="x")
+        harness.pausing.release(harness.name(seq), reason="x")
     with pytest.raises(NotFound):
-        desk.pausing.hold("dlv_" + "0" * 26, reason="x")
+        harness.pausing.hold("dlv_" + "0" * 26, reason="x")
     with pytest.raises(InvalidInput):
-        desk.pausing.hold(desk.name(seq), reason="")
-    assert desk.state(seq)["hold"] == HoldReason.NONE
-    assert desk.now >= START
+        harness.pausing.hold(harness.name(seq), reason="")
+    assert harness.state(seq)["hold"] == HoldReason.NONE
+    assert harness.now >= START

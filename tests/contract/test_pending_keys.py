@@ -9,7 +9,17 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, START, Desk, opened, place
+from tests.contract.reads_support import (
+    BUSY,
+    LEDGERS,
+    OK,
+    POLICY,
+    REFUSED,
+    START,
+    LedgerHarness,
+    ledger_location,
+    opened,
+)
 
 from redrive import UNIQUE, Conflict, InvalidInput, JobSpec, Redrive
 from redrive.domain.gates import Gate, GateKind
@@ -22,135 +32,143 @@ OPTIONS = [{"if_pending": "keep"}, *REPLACING]
 
 
 @pytest.fixture(params=LEDGERS)
-def desk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Desk]:
-    with opened(place(request, tmp_path)) as made:
-        yield made
+def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHarness]:
+    with opened(ledger_location(request, tmp_path)) as ledger_harness:
+        yield ledger_harness
 
 
 @pytest.fixture
-def app(desk: Desk) -> Iterator[Redrive]:
-    with Redrive(desk.url, environment="test", clock=desk.clock) as made:
-        made.handler("job", policy=POLICY)(lambda context, payload: None)
-        yield made
-        assert made.operations.verify().problems == ()
+def app(harness: LedgerHarness) -> Iterator[Redrive]:
+    with Redrive(harness.url, environment="test", clock=harness.clock) as application:
+        application.handler("job", policy=POLICY)(lambda context, payload: None)
+        yield application
+        assert application.operations.verify().problems == ()
 
 
-def waiting(desk: Desk) -> list[tuple[Any, ...]]:
+def waiting_jobs(harness: LedgerHarness) -> list[tuple[Any, ...]]:
     """Return the due time, deadline and remaining attempts of each waiting job."""
-    return desk.ask(
+    return harness.ask(
         "SELECT available_at, deadline_at, max_attempts - attempt FROM @delivery_state"
         " WHERE disposition = 0 ORDER BY seq"
     )
 
 
-def purge(app: Redrive, desk: Desk) -> None:
-    desk.pass_time(2 * DAY)
+def purge(app: Redrive, harness: LedgerHarness) -> None:
+    harness.pass_time(2 * DAY)
     app.operations.purge(RetentionRules.parse({"delivered": "1d", "cancelled": "1d"}), actor="ann")
 
 
-def test_a_duplicate_reports_the_state_of_the_existing_job(app: Redrive, desk: Desk) -> None:
-    twice = app.enqueue_many([JobSpec("job", key=1)] * 2)
-    assert [(job.created, job.state) for job in twice] == [(True, "waiting"), (False, "waiting")]
-    (lease,) = desk.reserve()
+def test_a_duplicate_reports_the_state_of_the_existing_job(app: Redrive, harness: LedgerHarness) -> None:
+    jobs = app.enqueue_many([JobSpec("job", key=1)] * 2)
+    assert [(job.created, job.state) for job in jobs] == [(True, "waiting"), (False, "waiting")]
+    (lease,) = harness.reserve()
     assert app.enqueue("job", key=1).state == "leased"
-    desk.end(lease, OK)
+    harness.end(lease, OK)
     assert app.enqueue("job", key=1).state == "delivered"
     app.enqueue("job", key=2)
-    desk.attempt(REFUSED)
-    purge(app, desk)
+    harness.attempt(REFUSED)
+    purge(app, harness)
     assert [app.enqueue("job", key=key).state for key in (1, 2)] == ["deleted", "dead"]
 
 
 @pytest.mark.promise("pending-key-reruns")
 @pytest.mark.parametrize("options", OPTIONS)
-def test_an_enqueue_during_a_run_causes_another_run(app: Redrive, desk: Desk, options: dict[str, Any]) -> None:
+def test_an_enqueue_during_a_run_causes_another_run(
+    app: Redrive, harness: LedgerHarness, options: dict[str, Any]
+) -> None:
     first = app.enqueue("job", key=1, **options)
-    again = asyncio.run(app.enqueue_async("job", key=1, **options))
-    assert (again.delivery_id, again.created, again.state) == (first.delivery_id, False, "waiting")
-    desk.pass_time(5 * SECOND)
-    (lease,) = desk.reserve(9)
+    duplicate = asyncio.run(app.enqueue_async("job", key=1, **options))
+    assert (duplicate.delivery_id, duplicate.created, duplicate.state) == (first.delivery_id, False, "waiting")
+    harness.pass_time(5 * SECOND)
+    (lease,) = harness.reserve(9)
     assert [app.enqueue("job", key=1, **options).created for _ in range(2)] == [True, False]
-    desk.end(lease, OK)
-    desk.attempt(OK)
+    harness.end(lease, OK)
+    harness.attempt(OK)
     assert app.enqueue("job", key=1, **options).created
 
 
 @pytest.mark.promise("pending-key-budget")
 @pytest.mark.parametrize("options", REPLACING)
-def test_new_payloads_do_not_reset_the_budget_or_backoff(app: Redrive, desk: Desk, options: dict[str, Any]) -> None:
+def test_new_payloads_do_not_reset_the_budget_or_backoff(
+    app: Redrive, harness: LedgerHarness, options: dict[str, Any]
+) -> None:
     job = app.enqueue("job", 0, key=1, **options)
     for _ in range(POLICY.max_attempts - 1):
-        desk.attempt(BUSY)
-        before = waiting(desk)
+        harness.attempt(BUSY)
+        before = waiting_jobs(harness)
         for payload in (1, 2):
             previous, job = job, app.enqueue("job", payload, key=1, **options)
             assert (job.created, job.replaced) == (True, previous.delivery_id)
             assert not app.enqueue("job", payload, key=1, **options).created
-            assert waiting(desk) == before
-    assert desk.attempt(BUSY).payload == b"2"
+            assert waiting_jobs(harness) == before
+    assert harness.attempt(BUSY).payload == b"2"
     assert app.operations.show(job.delivery_id).disposition == "dead"
     assert job.delivery_id in app.operations.timeline(previous.delivery_id)[-1].text
 
 
-def test_a_retry_absorbs_enqueues_while_a_newer_job_runs(app: Redrive, desk: Desk) -> None:
+def test_a_retry_absorbs_enqueues_while_a_newer_job_runs(app: Redrive, harness: LedgerHarness) -> None:
     first = app.enqueue("job", key=1, if_pending="keep")
-    (lease,) = desk.reserve()
+    (lease,) = harness.reserve()
     app.enqueue("job", key=1, if_pending="keep")
-    assert desk.reserve()
-    desk.end(lease, BUSY)
-    before = waiting(desk)
+    assert harness.reserve()
+    harness.end(lease, BUSY)
+    before = waiting_jobs(harness)
     assert app.enqueue("job", key=1, if_pending="keep").delivery_id == first.delivery_id
-    assert waiting(desk) == before
+    assert waiting_jobs(harness) == before
 
 
 @pytest.mark.parametrize(
     ("max_wait", "limit"), [(None, 20 * MINUTE), ("5m", 5 * MINUTE), ("9d", HOUR // 2 + 2 * MINUTE)]
 )
-def test_constant_enqueues_do_not_starve_a_job(app: Redrive, desk: Desk, max_wait: str | None, limit: int) -> None:
+def test_constant_enqueues_do_not_starve_a_job(
+    app: Redrive, harness: LedgerHarness, max_wait: str | None, limit: int
+) -> None:
     for call in range(40):
         app.enqueue("job", call // 3, key=1, debounce="2m", max_wait=max_wait)
-        assert waiting(desk) == [(min(desk.now + 2 * MINUTE, START + limit), START + 2 * MINUTE + HOUR, 3)]
-        if desk.now >= START + limit:
+        assert waiting_jobs(harness) == [(min(harness.now + 2 * MINUTE, START + limit), START + 2 * MINUTE + HOUR, 3)]
+        if harness.now >= START + limit:
             break
-        desk.pass_time(110 * SECOND)
-    assert [lease.payload for lease in desk.reserve()] == [b"%d" % (call // 3)]
+        harness.pass_time(110 * SECOND)
+    assert [lease.payload for lease in harness.reserve()] == [b"%d" % (call // 3)]
 
 
-def test_the_timeline_has_one_entry_for_all_postponements(app: Redrive, desk: Desk) -> None:
+def test_the_timeline_has_one_entry_for_all_postponements(app: Redrive, harness: LedgerHarness) -> None:
     for _ in range(4):
         job = app.enqueue("job", key=1, debounce=5)
-        desk.pass_time(SECOND)
-    assert [one.facts["count"] for one in app.operations.timeline(job.delivery_id) if one.kind == "rescheduled"] == [3]
+        harness.pass_time(SECOND)
+    assert [
+        entry.facts["count"] for entry in app.operations.timeline(job.delivery_id) if entry.kind == "rescheduled"
+    ] == [3]
 
 
-def test_rescheduling_keeps_the_remaining_age(app: Redrive, desk: Desk) -> None:
+def test_rescheduling_keeps_the_remaining_age(app: Redrive, harness: LedgerHarness) -> None:
     job = app.enqueue("job", key=1, if_pending="reschedule")
-    desk.pass_time(10 * MINUTE)
+    harness.pass_time(10 * MINUTE)
     assert app.enqueue("job", key=1, if_pending="reschedule", delay="7d").delivery_id == job.delivery_id
-    deadline = desk.now + 7 * DAY + 50 * MINUTE
-    assert (waiting(desk), desk.reserve()) == ([(desk.now + 7 * DAY, deadline, 3)], [])
+    deadline = harness.now + 7 * DAY + 50 * MINUTE
+    assert (waiting_jobs(harness), harness.reserve()) == ([(harness.now + 7 * DAY, deadline, 3)], [])
     app.enqueue("job", key=1, if_pending="reschedule", delay="1m")
-    assert waiting(desk) == [(desk.now + MINUTE, deadline, 3)]
-    desk.attempt(BUSY)
+    assert waiting_jobs(harness) == [(harness.now + MINUTE, deadline, 3)]
+    harness.attempt(BUSY)
     app.enqueue("job", key=1, if_pending="reschedule", delay="1d")
     with pytest.raises(Conflict):
         app.enqueue("job", key=1, if_pending="reschedule", delay="8d")
-    assert waiting(desk) == [(desk.now + DAY, deadline, 2)]
+    assert waiting_jobs(harness) == [(harness.now + DAY, deadline, 2)]
 
 
-def test_new_work_is_not_merged_into_an_expiring_job(app: Redrive, desk: Desk) -> None:
+def test_new_work_is_not_merged_into_an_expiring_job(app: Redrive, harness: LedgerHarness) -> None:
     app.enqueue("job", key=1, if_pending="keep")
-    desk.pass_time(HOUR - SECOND)
+    harness.pass_time(HOUR - SECOND)
     assert app.enqueue("job", key=1, if_pending="keep").created
 
 
-def test_keep_rejects_a_new_payload_and_the_whole_batch(app: Redrive, desk: Desk) -> None:
+def test_keep_rejects_a_new_payload_and_the_whole_batch(app: Redrive, harness: LedgerHarness) -> None:
     batch = [JobSpec("job", 1, key, if_pending="keep") for key in (1, 2, 1)] + [JobSpec("job", 1, 1)]
     assert [job.created for job in app.enqueue_many(batch)] == [True, True, False, True]
     for conflicting in (JobSpec("job", 2, 1, if_pending="keep"), JobSpec("job", 2, 1)):
         with pytest.raises(Conflict):
             app.enqueue_many([JobSpec("job", 2, 2, if_pending="replace"), conflicting])
-    assert [lease.payload for lease in desk.reserve(9)] == [b"1"] * 3
+    assert [lease.payload for lease in harness.reserve(9)] == [b"1"] * 3
 
 
 def test_a_full_queue_accepts_a_replacement(app: Redrive) -> None:
@@ -161,39 +179,39 @@ def test_a_full_queue_accepts_a_replacement(app: Redrive) -> None:
         app.enqueue("job", 1, key=2, if_pending="replace")
 
 
-def test_a_replacement_stays_held(app: Redrive, desk: Desk) -> None:
+def test_a_replacement_stays_held(app: Redrive, harness: LedgerHarness) -> None:
     app.operations.pausing.hold(app.enqueue("job", 1, key=1, if_pending="replace").delivery_id, reason="review")
     job = app.enqueue("job", 2, key=1, if_pending="replace")
-    assert desk.reserve() == []
+    assert harness.reserve() == []
     app.operations.pausing.release(job.delivery_id, reason="reviewed")
-    assert desk.attempt(OK).payload == b"2"
+    assert harness.attempt(OK).payload == b"2"
 
 
-def test_retention_deletes_a_key_with_its_newest_job(app: Redrive, desk: Desk) -> None:
+def test_retention_deletes_a_key_with_its_newest_job(app: Redrive, harness: LedgerHarness) -> None:
     for payload in (1, 2):
         app.enqueue("job", payload, key=1, if_pending="replace", delay="3d")
-    purge(app, desk)
+    purge(app, harness)
     assert app.operations.verify().ok
     assert not app.enqueue("job", 2, key=1, if_pending="replace").created
-    desk.attempt(OK)
-    purge(app, desk)
-    assert desk.ask("SELECT count(*) FROM @pending_key") == [(0,)]
+    harness.attempt(OK)
+    purge(app, harness)
+    assert harness.ask("SELECT count(*) FROM @pending_key") == [(0,)]
     assert app.enqueue("job", 2, key=1, if_pending="replace").created
 
 
-def test_concurrent_batches_leave_one_job_per_key(app: Redrive, desk: Desk) -> None:
+def test_concurrent_batches_leave_one_job_per_key(app: Redrive, harness: LedgerHarness) -> None:
     def produce(number: int) -> None:
         app.enqueue_many(JobSpec("job", number % 2, 1 + (number + key) % 3, debounce=1) for key in range(3))
 
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(produce, range(12)))
-    assert len(waiting(desk)) == 3
+    assert len(waiting_jobs(harness)) == 3
 
 
-def test_doctor_accepts_a_recurring_key(app: Redrive, desk: Desk) -> None:
+def test_doctor_accepts_a_recurring_key(app: Redrive, harness: LedgerHarness) -> None:
     for _ in range(8):
         app.enqueue_many([JobSpec("job", {"user": 1}, 1, if_pending="keep")] * 2)
-        desk.kill([BUSY, OK])
+        harness.kill([BUSY, OK])
     assert app.diagnose().suspects == ()
 
 

@@ -10,8 +10,15 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.contract.reads_support import LEDGERS, POLICY, REFUSED, SEEN, UNSURE, Desk, opened, place
-from tests.contract.redrive_support import FAST, bury, of, printed, released, stepped
+from tests.contract.reads_support import LEDGERS, POLICY, REFUSED, SEEN, UNSURE, LedgerHarness, ledger_location, opened
+from tests.contract.redrive_support import (
+    FAST,
+    create_dead_letters,
+    delivery_id_text,
+    selection_of,
+    start_replay,
+    step_replay,
+)
 
 from redrive import DestinationSettings, Redrive
 from redrive.domain.actor import Actor, Role
@@ -35,90 +42,96 @@ from redrive.webhooks.probe import TESTED
 
 
 @pytest.fixture(params=LEDGERS)
-def desk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Desk]:
-    with opened(place(request, tmp_path)) as made:
-        yield made
+def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHarness]:
+    with opened(ledger_location(request, tmp_path)) as ledger_harness:
+        yield ledger_harness
 
 
 @pytest.fixture
-def app(desk: Desk) -> Iterator[Redrive]:
-    desk._subscribe("acme", ["billing"], "order.paid", POLICY, None)
-    with contextlib.closing(Redrive(desk.url, environment="test", clock=desk.clock)) as made:
-        yield made
+def app(harness: LedgerHarness) -> Iterator[Redrive]:
+    harness._subscribe("acme", ["billing"], "order.paid", POLICY, None)
+    with contextlib.closing(Redrive(harness.url, environment="test", clock=harness.clock)) as application:
+        yield application
 
 
-def probed(desk: Desk, *, ok: bool) -> None:
+def record_destination_test(harness: LedgerHarness, *, ok: bool) -> None:
     """As a test of the destination leaves it."""
-    desk.pass_time(SECOND)
-    told = f'{{"ok": {str(ok).lower()}}}'
-    desk.ledger.transact_sync(lambda tx, now: append_audit(tx, now, "ann", TESTED, "billing", None, None, told))
+    harness.pass_time(SECOND)
+    details = f'{{"ok": {str(ok).lower()}}}'
+    harness.ledger.transact_sync(lambda tx, now: append_audit(tx, now, "ann", TESTED, "billing", None, None, details))
 
 
 @pytest.mark.promise("redrive-bounds")
 @pytest.mark.full_except("sqlite")
-def test_a_changed_destination_is_proof_until_a_test_of_it_fails(desk: Desk, app: Redrive) -> None:
-    desk.attempt(REFUSED, desk.publish("a", ["billing"])[0])
-    desk.change("UPDATE @destination SET settings = ?", DestinationSettings("https://example.com/").to_json())
-    plans = Plans(desk.ledger, RecoveryRules(proof_for=frozenset({"permanent"})))
+def test_destination_change_counts_as_evidence_until_a_test_fails(harness: LedgerHarness, app: Redrive) -> None:
+    harness.attempt(REFUSED, harness.publish("a", ["billing"])[0])
+    harness.change("UPDATE @destination SET settings = ?", DestinationSettings("https://example.com/").to_json())
+    plans = Plans(harness.ledger, RecoveryRules(proof_for=frozenset({"permanent"})))
 
-    def refused() -> None:
+    def assert_refused() -> None:
         with pytest.raises(Conflict, match="no evidence that billing"):
             plans.create(Selection(), reason="mended", pacing=FAST)
 
-    refused()
-    probed(desk, ok=False)
-    refused()
-    desk.pass_time(SECOND)
+    assert_refused()
+    record_destination_test(harness, ok=False)
+    assert_refused()
+    harness.pass_time(SECOND)
     app.destinations.update("billing", DestinationSettings("https://example.com/v2"), tenant="acme")
-    assert [(one.name, one.ok) for one in plans.preview(Selection()).evidence] == [("changed", True), ("tested", False)]
-    probed(desk, ok=False)
-    refused()
-    probed(desk, ok=True)
+    assert [(evidence.name, evidence.ok) for evidence in plans.preview(Selection()).evidence] == [
+        ("changed", True),
+        ("tested", False),
+    ]
+    record_destination_test(harness, ok=False)
+    assert_refused()
+    record_destination_test(harness, ok=True)
     assert plans.create(Selection(), reason="mended", pacing=FAST).selected == 1
 
 
 @pytest.mark.promise("redrive-by-people")
-def test_a_plans_own_deaths_say_since_when_something_must_have_changed(desk: Desk, app: Redrive) -> None:
+def test_change_evidence_must_be_newer_than_the_plans_own_dead_letters(harness: LedgerHarness, app: Redrive) -> None:
     """What has died since is not looked at: there may be a million of it."""
-    plans, releases = Plans(desk.ledger), Releases(desk.ledger)
+    plans, releases = Plans(harness.ledger), Releases(harness.ledger)
     for key in ("a", "b"):
-        desk.attempt(REFUSED, desk.publish(key, ["billing"])[0])
-    released(desk)
+        harness.attempt(REFUSED, harness.publish(key, ["billing"])[0])
+    start_replay(harness)
     for _ in range(2):
-        desk.attempt(REFUSED)
+        harness.attempt(REFUSED)
     plan = plans.create(Selection(), reason="mended", pacing=replace(FAST, canary=1))
-    same = "no evidence that billing has changed since"
-    with pytest.raises(Conflict, match=same):
+    no_evidence = "no evidence that billing has changed since"
+    with pytest.raises(Conflict, match=no_evidence):
         releases.start(plan.id)
-    probed(desk, ok=True)
-    desk.attempt(REFUSED, desk.publish("c", ["billing"])[0])
+    record_destination_test(harness, ok=True)
+    harness.attempt(REFUSED, harness.publish("c", ["billing"])[0])
     releases.start(plan.id)
-    stepped(desk, plan)
-    desk.attempt(REFUSED)
-    assert stepped(desk, plan).state is ReplayState.HALTED
-    with pytest.raises(Conflict, match=same):
+    step_replay(harness, plan)
+    harness.attempt(REFUSED)
+    assert step_replay(harness, plan).state is ReplayState.HALTED
+    with pytest.raises(Conflict, match=no_evidence):
         releases.resume(plan.id, reason="perhaps now")
-    probed(desk, ok=True)
+    record_destination_test(harness, ok=True)
     assert releases.resume(plan.id, reason="mended now").state is ReplayState.RELEASING
 
 
 @pytest.mark.promise("api-tenants", "console-tenants")
-def test_the_digest_of_a_plan_is_of_what_whoever_sees_it_knows(desk: Desk) -> None:
+def test_plan_digest_is_derived_from_delivery_ids_and_generations(harness: LedgerHarness) -> None:
     """Numbers of dead letters count up over everybody's work, and a digest of them can be guessed."""
-    dead = bury(desk, "a", "b")
-    digest = Plans(desk.ledger).preview(Selection(deliveries=dead)).digest
-    assert digest == hashlib.sha256(",".join(f"{one}.0" for one in reversed(dead)).encode()).hexdigest()
+    dead_ids = create_dead_letters(harness, "a", "b")
+    digest = Plans(harness.ledger).preview(Selection(deliveries=dead_ids)).digest
+    assert (
+        digest
+        == hashlib.sha256(",".join(f"{delivery_id}.0" for delivery_id in reversed(dead_ids)).encode()).hexdigest()
+    )
 
 
 @pytest.mark.promise("replay-leaves-out")
-def test_a_plan_says_whose_receiver_recognises_repeats(desk: Desk) -> None:
-    once = replace(POLICY, max_attempts=1)
+def test_plan_shows_which_receivers_deduplicate(harness: LedgerHarness) -> None:
+    single_attempt = replace(POLICY, max_attempts=1)
     for key in ("a", "b"):
-        for _ in desk.publish(key, ["billing", "shipping"], policy=once):
-            desk.attempt(UNSURE)
-    desk.attempt(SEEN, desk.publish("c", ["billing"])[0])
-    found = {group.destination: group for group in Plans(desk.ledger).preview(Selection()).groups}
-    assert {name: (group.again, group.in_doubt, group.recognised) for name, group in found.items()} == {
+        for _ in harness.publish(key, ["billing", "shipping"], policy=single_attempt):
+            harness.attempt(UNSURE)
+    harness.attempt(SEEN, harness.publish("c", ["billing"])[0])
+    groups = {group.destination: group for group in Plans(harness.ledger).preview(Selection()).groups}
+    assert {name: (group.again, group.in_doubt, group.recognised) for name, group in groups.items()} == {
         "billing": (2, 2, True),
         "shipping": (2, 2, False),
     }
@@ -126,38 +139,38 @@ def test_a_plan_says_whose_receiver_recognises_repeats(desk: Desk) -> None:
 
 @pytest.mark.promise("replay-leaves-out")
 @pytest.mark.full_except("sqlite")
-def test_who_is_at_another_url_since_recognises_nothing_of_what_went_out_before(desk: Desk, app: Redrive) -> None:
-    desk.attempt(SEEN, desk.publish("a", ["billing"])[0])
-    desk.attempt(UNSURE, desk.publish("b", ["billing"], policy=replace(POLICY, max_attempts=1))[0])
-    there = DestinationSettings("https://example.com/")
-    desk.change("UPDATE @destination SET settings = ?", there.to_json())
+def test_url_change_resets_evidence_that_the_receiver_deduplicates(harness: LedgerHarness, app: Redrive) -> None:
+    harness.attempt(SEEN, harness.publish("a", ["billing"])[0])
+    harness.attempt(UNSURE, harness.publish("b", ["billing"], policy=replace(POLICY, max_attempts=1))[0])
+    settings = DestinationSettings("https://example.com/")
+    harness.change("UPDATE @destination SET settings = ?", settings.to_json())
 
     def recognised(**changes: Any) -> bool:
-        desk.pass_time(SECOND)
-        app.destinations.update("billing", replace(there, **changes), tenant="acme")
-        (group,) = Plans(desk.ledger).preview(Selection()).groups
+        harness.pass_time(SECOND)
+        app.destinations.update("billing", replace(settings, **changes), tenant="acme")
+        (group,) = Plans(harness.ledger).preview(Selection()).groups
         return group.recognised
 
     assert recognised(excerpt=100)
     assert not recognised(excerpt=100, url="https://example.com/v2")
-    desk.change("UPDATE @dead_letter SET state = 'discarded'")
-    for key, outcome, knows in (("c", UNSURE, False), ("d", SEEN, True)):
-        desk.attempt(outcome, desk.publish(key, ["billing"], policy=replace(POLICY, max_attempts=1))[0])
-        (group,) = Plans(desk.ledger).preview(Selection()).groups
-        assert group.recognised is knows, "by who is there now"
+    harness.change("UPDATE @dead_letter SET state = 'discarded'")
+    for key, outcome, deduplicates in (("c", UNSURE, False), ("d", SEEN, True)):
+        harness.attempt(outcome, harness.publish(key, ["billing"], policy=replace(POLICY, max_attempts=1))[0])
+        (group,) = Plans(harness.ledger).preview(Selection()).groups
+        assert group.recognised is deduplicates, "by who is there now"
 
 
 @pytest.mark.promise("redrive-bounds")
 @pytest.mark.full_except("sqlite")
-def test_one_tenants_change_is_no_proof_for_another(desk: Desk, app: Redrive) -> None:
+def test_one_tenants_destination_change_is_not_evidence_for_another(harness: LedgerHarness, app: Redrive) -> None:
     """Though both call their destination the same."""
-    there = DestinationSettings("https://example.com/")
+    settings = DestinationSettings("https://example.com/")
     for tenant in ("acme", "zoe"):
-        shop = app.destinations.add("shop", there, tenant=tenant).destination_id
-        bury(desk, tenant, handler="webhook", destination=shop, tenant=tenant)
-    desk.pass_time(SECOND)
-    app.destinations.update("shop", replace(there, url="https://example.com/v2"), tenant="acme")
-    plans = Plans(desk.ledger, RecoveryRules(proof_for=frozenset({"permanent"})))
+        shop = app.destinations.add("shop", settings, tenant=tenant).destination_id
+        create_dead_letters(harness, tenant, handler="webhook", destination=shop, tenant=tenant)
+    harness.pass_time(SECOND)
+    app.destinations.update("shop", replace(settings, url="https://example.com/v2"), tenant="acme")
+    plans = Plans(harness.ledger, RecoveryRules(proof_for=frozenset({"permanent"})))
     assert plans.preview(Selection()).without_change(restart_counts=True) == ["shop of tenant zoe"]
     with pytest.raises(Conflict, match=r"no evidence.* shop .*tenant zoe"):
         plans.create(Selection(), reason="mended", pacing=FAST)
@@ -166,56 +179,58 @@ def test_one_tenants_change_is_no_proof_for_another(desk: Desk, app: Redrive) ->
 
 @pytest.mark.promise("redrive-bounds")
 @pytest.mark.full_except("sqlite")
-def test_a_change_is_proof_though_another_destination_has_failed_since(desk: Desk, app: Redrive) -> None:
-    there = DestinationSettings("https://example.com/")
-    mended, failing = (app.destinations.add(name, there, tenant="acme") for name in ("mended", "failing"))
-    bury(desk, "a", handler="webhook", destination=mended.destination_id)
-    desk.pass_time(SECOND)
-    app.destinations.update("mended", replace(there, url="https://example.com/v2"), tenant="acme")
-    desk.pass_time(SECOND)
-    bury(desk, "b", handler="webhook", destination=failing.destination_id)
-    assert Plans(desk.ledger).preview(Selection()).without_change(restart_counts=True) == ["failing"]
+def test_destination_change_is_evidence_despite_later_failures_elsewhere(harness: LedgerHarness, app: Redrive) -> None:
+    settings = DestinationSettings("https://example.com/")
+    fixed, failing = (app.destinations.add(name, settings, tenant="acme") for name in ("mended", "failing"))
+    create_dead_letters(harness, "a", handler="webhook", destination=fixed.destination_id)
+    harness.pass_time(SECOND)
+    app.destinations.update("mended", replace(settings, url="https://example.com/v2"), tenant="acme")
+    harness.pass_time(SECOND)
+    create_dead_letters(harness, "b", handler="webhook", destination=failing.destination_id)
+    assert Plans(harness.ledger).preview(Selection()).without_change(restart_counts=True) == ["failing"]
 
 
-def test_what_has_changed_is_told_of_a_plan_of_named_deliveries_too(desk: Desk) -> None:
-    one, two, _ = bury(desk, "a", "b", "c")
-    plans = Plans(desk.ledger)
-    plan = plans.create(of(one, two), reason="mended", pacing=FAST)
+def test_diff_works_for_a_plan_of_explicit_deliveries(harness: LedgerHarness) -> None:
+    first, second, _ = create_dead_letters(harness, "a", "b", "c")
+    plans = Plans(harness.ledger)
+    plan = plans.create(selection_of(first, second), reason="mended", pacing=FAST)
     assert plans.diff(plan.id) == PlanDiff({}, {}, 0)
-    Pausing(desk.ledger).pause(Gate(GateKind.HANDLER, "job"), reason="moving")
+    Pausing(harness.ledger).pause(Gate(GateKind.HANDLER, "job"), reason="moving")
     assert plans.diff(plan.id).left_out == {"paused": 2}
-    desk.change("UPDATE @dead_letter SET state = 'discarded'")
+    harness.change("UPDATE @dead_letter SET state = 'discarded'")
     assert plans.diff(plan.id) == PlanDiff({"closed": 2}, {}, 0)
 
 
 @pytest.mark.promise("api-tenants")
-def test_a_plan_that_was_never_made_to_its_end_is_nobodys(desk: Desk) -> None:
-    bury(desk, "a")
-    plans, zac = Plans(desk.ledger), Actor("zac", Role.OPERATOR, tenants=frozenset({"zoe"}))
+def test_partially_created_plan_is_invisible(harness: LedgerHarness) -> None:
+    create_dead_letters(harness, "a")
+    plans, zac = Plans(harness.ledger), Actor("zac", Role.OPERATOR, tenants=frozenset({"zoe"}))
     abandoned = to_text("rdr", bytes(16))
-    begun = (abandoned, desk.now, desk.now + HOUR, "ann", "mended", "{}", 3, 0, 5, "10/s", 100_000_000, 0)
-    desk.ledger.transact_sync(lambda tx, now: tx.rows(sql("redrive_insert"), begun))  # then its process was killed
-    desk.pass_time(2 * HOUR)
+    partial_row = (abandoned, harness.now, harness.now + HOUR, "ann", "mended", "{}", 3, 0, 5, "10/s", 100_000_000, 0)
+    harness.ledger.transact_sync(
+        lambda tx, now: tx.rows(sql("redrive_insert"), partial_row)
+    )  # then its process was killed
+    harness.pass_time(2 * HOUR)
     view = plans.create(Selection(), reason="mended")
-    assert ([one.id for one in plans.list()], plans.list(actor=zac)) == ([view.id], [])
+    assert ([plan.id for plan in plans.list()], plans.list(actor=zac)) == ([view.id], [])
     with pytest.raises(NotFound, match="replay rdr_"):
         plans.show(abandoned)
     assert not sees_redrive(zac, replace(view, shown={}))
 
 
 @pytest.mark.promise("replay-leaves-out")
-def test_what_was_cancelled_is_left_out(desk: Desk) -> None:
-    cancelled = printed(desk.enqueue("a").delivery_id)
-    Operations(desk.ledger).cancel(cancelled, reason="not wanted")
-    (dead,) = bury(desk, "b")
-    found = Plans(desk.ledger).preview(of(cancelled, dead))
-    assert (found.selected, found.left_out) == (1, {"closed": 1})
-    plan = Plans(desk.ledger).create(of(cancelled, dead), reason="mended", pacing=FAST, start=True)
+def test_cancelled_delivery_is_left_out_of_a_plan(harness: LedgerHarness) -> None:
+    cancelled = delivery_id_text(harness.enqueue("a").delivery_id)
+    Operations(harness.ledger).cancel(cancelled, reason="not wanted")
+    (dead,) = create_dead_letters(harness, "b")
+    preview = Plans(harness.ledger).preview(selection_of(cancelled, dead))
+    assert (preview.selected, preview.left_out) == (1, {"closed": 1})
+    plan = Plans(harness.ledger).create(selection_of(cancelled, dead), reason="mended", pacing=FAST, start=True)
     assert plan.selected == 1
-    assert Insight(desk.ledger).why(dead).text.endswith(f"{plan.id}, which is running")
+    assert Insight(harness.ledger).why(dead).text.endswith(f"{plan.id}, which is running")
 
 
-def test_a_selection_of_no_deliveries_is_refused_and_not_one_of_all() -> None:
+def test_empty_selection_is_refused_rather_than_selecting_everything() -> None:
     with pytest.raises(InvalidInput, match="empty"):
         Selection(deliveries=())
     everything = Selection(doubts_settled=True)

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from tests.contract.sql_support import Sql, each, one, refusal, session, some_json, some_text
+from tests.contract.sql_support import Sql, error_message, select_each, select_one, session, some_json, some_text
 from tests.services.postgres import PostgresServer
 
 from redrive.domain.payload import canonical_json
@@ -25,7 +25,7 @@ def sql(postgres: PostgresServer) -> Iterator[Sql]:
         yield conn
 
 
-def some_float(rng: random.Random) -> float:
+def random_float(rng: random.Random) -> float:
     while not math.isfinite(number := struct.unpack("<d", rng.randbytes(8))[0]):
         pass
     return float(
@@ -33,32 +33,32 @@ def some_float(rng: random.Random) -> float:
     )
 
 
-def some_value(rng: random.Random, depth: int = 0) -> Any:
+def random_value(rng: random.Random, depth: int = 0) -> Any:
     match rng.randrange(10 if depth < 4 else 6):
         case 0:
             return rng.choice((None, True, False))
         case 1:
             return rng.choice((1, -1)) * rng.getrandbits(rng.choice((1, 8, 63, 64, 300)))
         case 2:
-            return some_float(rng)
+            return random_float(rng)
         case 3 | 4 | 5:
             return some_text(rng)
         case 6 | 7:
-            return [some_value(rng, depth + 1) for _ in range(rng.randrange(5))]
+            return [random_value(rng, depth + 1) for _ in range(rng.randrange(5))]
         case _:
-            return {some_text(rng): some_value(rng, depth + 1) for _ in range(rng.randrange(6))}
+            return {some_text(rng): random_value(rng, depth + 1) for _ in range(rng.randrange(6))}
 
 
 @pytest.mark.promise("sql-identity")
 def test_canonical_json(sql: Sql) -> None:
     rng = random.Random(3)
-    texts = [some_json(rng, some_value(rng)) for _ in range(2000)]
+    texts = [some_json(rng, random_value(rng)) for _ in range(2000)]
     expected = [canonical_json(json.loads(text)).decode() for text in texts]
     assert len(set(expected)) > 1000
-    assert each(sql, "@canonical_json(v::json)", texts) == expected
+    assert select_each(sql, "@canonical_json(v::json)", texts) == expected
 
 
-def halfway(rng: random.Random) -> str:
+def halfway_decimal(rng: random.Random) -> str:
     """A decimal exactly between two doubles: Python prints it where it is the shortest, PostgreSQL never does."""
     exponent = rng.randrange(1, 60)
     return f"{(2 * (rng.getrandbits(52) | 1 << 52) + 1) << exponent}.0"
@@ -68,10 +68,10 @@ def halfway(rng: random.Random) -> str:
 @pytest.mark.full
 def test_floats(sql: Sql) -> None:
     rng = random.Random(4)
-    texts = [repr(some_float(rng)) for _ in range(3000)] + [halfway(rng) for _ in range(3000)]
+    texts = [repr(random_float(rng)) for _ in range(3000)] + [halfway_decimal(rng) for _ in range(3000)]
     for exponent in range(-1074, 1024):
         power = math.ldexp(1.0, exponent)
-        texts += [repr(near) for near in (math.nextafter(power, 0), power, math.nextafter(power, math.inf))]
+        texts += [repr(neighbour) for neighbour in (math.nextafter(power, 0), power, math.nextafter(power, math.inf))]
     texts += [
         f"{digit}{fraction}e{power}" for digit in (1, 2, 5, 9) for fraction in ("", ".5") for power in range(-330, 308)
     ]
@@ -89,7 +89,7 @@ def test_floats(sql: Sql) -> None:
     ]
     texts = [text for text in texts if math.isfinite(float(text))]
     expected = [canonical_json(json.loads(text)).decode() for text in texts]
-    assert each(sql, "@canonical_json(v::json)", texts) == expected
+    assert select_each(sql, "@canonical_json(v::json)", texts) == expected
 
 
 @pytest.mark.promise("sql-identity")
@@ -111,12 +111,12 @@ def test_keys_of_objects_are_ordered_by_code_point(sql: Sql) -> None:
         "\\",
     ]
     value = dict.fromkeys(keys, 0)
-    assert one(sql, "@canonical_json(%s)", json.dumps(value)) == canonical_json(value).decode()
+    assert select_one(sql, "@canonical_json(%s)", json.dumps(value)) == canonical_json(value).decode()
 
 
 @pytest.mark.promise("sql-bad-input")
 @pytest.mark.parametrize(
-    ("text", "says"),
+    ("text", "expected_error"),
     [
         ('{"a": 1, "a": 1}', "duplicate key"),
         ('{"a": 1, "\\u0061": 1}', "duplicate key"),
@@ -132,12 +132,12 @@ def test_keys_of_objects_are_ordered_by_code_point(sql: Sql) -> None:
         ('{"a":' * 65 + "1" + "}" * 65, "deeper than 64"),
     ],
 )
-def test_payloads_that_are_refused(sql: Sql, text: str, says: str) -> None:
-    assert says in refusal(sql, "@canonical_json(%s)", text)
+def test_payloads_that_are_refused(sql: Sql, text: str, expected_error: str) -> None:
+    assert expected_error in error_message(sql, "@canonical_json(%s)", text)
 
 
 @pytest.mark.promise("sql-bad-input")
 def test_payloads_at_the_limits(sql: Sql) -> None:
     for text in ("[" * 64 + "]" * 64, "9" * 2466, '"\\\\ud800"', '"\\ud83d\\udce6"', '"\\\\\\ud83d\\udce6"'):
-        assert one(sql, "@canonical_json(%s)", text) == canonical_json(json.loads(text)).decode()
-    assert one(sql, "@canonical_json(NULL)") == "null"
+        assert select_one(sql, "@canonical_json(%s)", text) == canonical_json(json.loads(text)).decode()
+    assert select_one(sql, "@canonical_json(NULL)") == "null"

@@ -34,19 +34,19 @@ def admin(database: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[psycopg.Co
         yield conn
 
 
-def count(admin):
+def count_connections(admin):
     return admin.execute(f"SELECT count(*) FROM pg_stat_activity WHERE {OTHERS}").fetchone()[0]
 
 
-def listening(ledger):
-    heard = threading.Event()
-    ledger.subscribe(heard.set)
-    assert heard.wait(10)
-    heard.clear()
-    return heard
+def start_listening(ledger):
+    notified = threading.Event()
+    ledger.subscribe(notified.set)
+    assert notified.wait(10)
+    notified.clear()
+    return notified
 
 
-def backend(ledger):
+def backend_pid(ledger):
     return ledger.peek_sync(lambda tx: tx.rows("SELECT pg_backend_pid()"))[0][0]
 
 
@@ -61,46 +61,46 @@ def test_an_idle_worker_holds_one_connection(admin, database, notify):
     with closing(PostgresLedger(f"{database}?notify={notify}", "test")) as ledger:
         worker = asyncio.run(ledger.register_worker("w", [JOB]))
         if notify == "on":
-            listening(ledger)
-        first = backend(ledger)
+            start_listening(ledger)
+        first = backend_pid(ledger)
         for _ in range(5):
             asyncio.run(poll(ledger, worker))
-        assert backend(ledger) == first
-        until(lambda: count(admin) == 1)
+        assert backend_pid(ledger) == first
+        until(lambda: count_connections(admin) == 1)
 
 
 def test_a_notification_that_arrives_during_a_borrowed_statement_is_heard(admin, database):
     with closing(PostgresLedger(database, "test")) as ledger:
-        heard = listening(ledger)
+        notified = start_listening(ledger)
         ledger.read_sync(lambda tx: (tx.rows("SELECT 1"), admin.execute("NOTIFY redrive")))
-        assert heard.wait(10)
-        assert count(admin) == 1
+        assert notified.wait(10)
+        assert count_connections(admin) == 1
 
 
 def test_a_slow_statement_does_not_block_others_and_the_pool_shrinks_again(admin, database, monkeypatch):
     with closing(PostgresLedger(database, "test")) as ledger, ThreadPoolExecutor(1) as thread:
-        listening(ledger)
-        shared, began, finish = backend(ledger), threading.Event(), threading.Event()
+        start_listening(ledger)
+        shared, started, finish = backend_pid(ledger), threading.Event(), threading.Event()
         monkeypatch.setattr(connections, "SHARE_S", 0.02)
         monkeypatch.setattr(connections, "BUSY_S", 0.2)
-        slow = thread.submit(ledger.read_sync, lambda tx: (began.set(), finish.wait(10)))
-        assert began.wait(10)
-        assert backend(ledger) != shared
+        slow = thread.submit(ledger.read_sync, lambda tx: (started.set(), finish.wait(10)))
+        assert started.wait(10)
+        assert backend_pid(ledger) != shared
         finish.set()
         slow.result()
-        until(lambda: backend(ledger) == shared and count(admin) == 1)
+        until(lambda: backend_pid(ledger) == shared and count_connections(admin) == 1)
 
 
 def test_a_borrower_recovers_when_the_listen_connection_is_lost(admin, database):
     with closing(PostgresLedger(database, "test")) as ledger:
-        heard = listening(ledger)
-        lost = backend(ledger)
-        admin.execute("SELECT pg_terminate_backend(%s)", [lost])
-        until(lambda: backend(ledger) != lost)
-        assert heard.wait(10), "it reconnects"
-        heard.clear()
+        notified = start_listening(ledger)
+        lost_pid = backend_pid(ledger)
+        admin.execute("SELECT pg_terminate_backend(%s)", [lost_pid])
+        until(lambda: backend_pid(ledger) != lost_pid)
+        assert notified.wait(10), "it reconnects"
+        notified.clear()
         admin.execute("NOTIFY redrive")
-        assert heard.wait(10)
+        assert notified.wait(10)
 
 
 def test_heartbeats_keep_their_own_connection_only_while_leases_are_held(admin, database):
@@ -109,30 +109,32 @@ def test_heartbeats_keep_their_own_connection_only_while_leases_are_held(admin, 
         ledger.take(EnqueueRequest("library", "tests", [work("a")]), {})
         (lease,) = asyncio.run(ledger.claim(worker, [JOB], LaneDemand(1), LEASE)).leases
         assert not ledger.extend_sync(worker, [(lease.seq, lease.fence)], LEASE).lost
-        until(lambda: count(admin) == 2)
+        until(lambda: count_connections(admin) == 2)
         ledger.extend_sync(worker, [], LEASE)
-        until(lambda: count(admin) == 1)
+        until(lambda: count_connections(admin) == 1)
 
 
 @pytest.mark.parametrize("notify", ["on", "off"])
 def test_a_busy_worker_shares_its_connection_when_the_server_refuses_more(postgres, admin, database, notify):
-    with closing(PostgresLedger(f"{database}?notify={notify}", "test")) as ledger, postgres.connect() as other:
+    with closing(PostgresLedger(f"{database}?notify={notify}", "test")) as ledger, postgres.connect() as superuser_conn:
         worker = asyncio.run(ledger.register_worker("w", [JOB]))
         if notify == "on":
-            listening(ledger)
-        backend(ledger)
-        until(lambda: count(admin) == 1)
-        other.execute(f'ALTER DATABASE "{admin.info.dbname}" ALLOW_CONNECTIONS false')
+            start_listening(ledger)
+        backend_pid(ledger)
+        until(lambda: count_connections(admin) == 1)
+        superuser_conn.execute(f'ALTER DATABASE "{admin.info.dbname}" ALLOW_CONNECTIONS false')
         try:
             ledger._transactions.connections._busy_until = float("inf")
             ledger.take(EnqueueRequest("library", "tests", [work("a")]), {})
             (lease,) = asyncio.run(ledger.claim(worker, [JOB], LaneDemand(1), LEASE)).leases
             with ThreadPoolExecutor(4) as threads:
-                beats = threads.map(lambda _: ledger.extend_sync(worker, [(lease.seq, lease.fence)], LEASE), range(4))
-                assert len(set(threads.map(lambda _: backend(ledger), range(20)))) == 1
-                assert not any(beat.lost for beat in beats)
+                heartbeats = threads.map(
+                    lambda _: ledger.extend_sync(worker, [(lease.seq, lease.fence)], LEASE), range(4)
+                )
+                assert len(set(threads.map(lambda _: backend_pid(ledger), range(20)))) == 1
+                assert not any(beat.lost for beat in heartbeats)
             assert asyncio.run(ledger.close_attempts(worker, [AttemptCompletion.of(lease, DELIVERED, 0.0, 1)])) == [
                 CompletionStatus.APPLIED
             ]
         finally:
-            other.execute(f'ALTER DATABASE "{admin.info.dbname}" ALLOW_CONNECTIONS true')
+            superuser_conn.execute(f'ALTER DATABASE "{admin.info.dbname}" ALLOW_CONNECTIONS true')

@@ -8,8 +8,8 @@ from contextlib import closing
 
 import psycopg
 import pytest
-from tests.contract.fair_support import JOB, LEASE, Line
-from tests.contract.reads_support import SECOND, Desk
+from tests.contract.fair_support import JOB, LEASE, QueueHarness
+from tests.contract.reads_support import SECOND, LedgerHarness
 
 from redrive.domain import identity
 from redrive.domain.delivery import QueueStage
@@ -17,72 +17,74 @@ from redrive.domain.gates import GateKind
 
 
 @pytest.fixture
-def line(database: str) -> Iterator[Line]:
-    with closing(Desk(f"{database}?notify=off")) as desk:
-        yield Line(desk)
+def queue(database: str) -> Iterator[QueueHarness]:
+    with closing(LedgerHarness(f"{database}?notify=off")) as harness:
+        yield QueueHarness(harness)
 
 
 @pytest.mark.promise("gates-are-judged-under-their-lock")
 @pytest.mark.parametrize(
-    "closes",
+    "assignments",
     ["blocked_until = %(later)s", "paused_until = %(later)s", "breaker = 1, breaker_until = %(later)s"],
 )
 @pytest.mark.parametrize("limit", [{"rate": "100/s"}, {"concurrency": 10}])
-def test_a_gate_that_closed_while_a_claim_waited_for_it_is_closed(
-    line: Line, database: str, closes: str, limit: dict[str, object]
+def test_claim_respects_a_gate_that_closed_while_it_waited_for_the_lock(
+    queue: QueueHarness, database: str, assignments: str, limit: dict[str, object]
 ) -> None:
-    line.add(5)
-    line.limit(GateKind.DESTINATION, "acme", **limit)
-    later = {"later": line.desk.now + 3600 * SECOND}
-    with psycopg.connect(database) as other, ThreadPoolExecutor(1) as pool:
-        other.execute(f"UPDATE redrive.gate SET {closes}", later)
-        claim = pool.submit(line.claim)
+    queue.add(5)
+    queue.limit(GateKind.DESTINATION, "acme", **limit)
+    params = {"later": queue.desk.now + 3600 * SECOND}
+    with psycopg.connect(database) as other_conn, ThreadPoolExecutor(1) as pool:
+        other_conn.execute(f"UPDATE redrive.gate SET {assignments}", params)
+        claim = pool.submit(queue.claim)
         wait_for_a_lock(database)
-        other.commit()
+        other_conn.commit()
         assert claim.result(30).leases == []
 
 
 @pytest.mark.promise("gates-are-judged-under-their-lock")
-def test_two_claims_at_a_breaker_whose_time_is_over_are_one_probe(line: Line, database: str) -> None:
-    line.add(5)
-    line.gate(GateKind.DESTINATION, "acme", breaker=1, breaker_until=line.desk.now - 1)
-    with psycopg.connect(database) as other, ThreadPoolExecutor(1) as pool:
+def test_concurrent_claims_at_an_expired_breaker_start_one_probe(queue: QueueHarness, database: str) -> None:
+    queue.add(5)
+    queue.gate(GateKind.DESTINATION, "acme", breaker=1, breaker_until=queue.desk.now - 1)
+    with psycopg.connect(database) as other_conn, ThreadPoolExecutor(1) as pool:
         # As a claim does that takes the probe.
-        probing = "UPDATE redrive.gate SET breaker = 2, breaker_until = %s, probe_seq = 1, probe_fence = 1"
-        other.execute(probing, [line.desk.now + LEASE])
-        claim = pool.submit(line.claim)
+        probe_sql = "UPDATE redrive.gate SET breaker = 2, breaker_until = %s, probe_seq = 1, probe_fence = 1"
+        other_conn.execute(probe_sql, [queue.desk.now + LEASE])
+        claim = pool.submit(queue.claim)
         wait_for_a_lock(database)
-        other.commit()
+        other_conn.commit()
         assert claim.result(30).leases == []
 
 
 def wait_for_a_lock(database: str) -> None:
     with psycopg.connect(database, autocommit=True) as watcher:
-        waiting = (
+        blocked_count_query = (
             "SELECT count(*) FROM pg_locks l JOIN pg_database d ON d.oid = l.database OR l.database IS NULL"
             " WHERE NOT l.granted AND d.datname = current_database()"
         )
-        while not watcher.execute(waiting).fetchone()[0]:
+        while not watcher.execute(blocked_count_query).fetchone()[0]:
             pass
 
 
 @pytest.mark.promise("suspects-survive-a-rollback")
 @pytest.mark.parametrize(
-    "gone", ["slots = 0", 'routes = \'[["other", 1], ["job", 9]]\'', "stopped_at = 1", "seen_at = 1"]
+    "worker_change", ["slots = 0", 'routes = \'[["other", 1], ["job", 9]]\'', "stopped_at = 1", "seen_at = 1"]
 )
-def test_workers_of_the_release_before_take_suspects_only_where_nobody_else_does(line: Line, gone: str) -> None:
+def test_old_workers_claim_solo_deliveries_only_without_a_live_new_worker(
+    queue: QueueHarness, worker_change: str
+) -> None:
     """Nobody else: no live worker of a later release that has the handler."""
-    desk = line.desk
-    suspects = line.add(2)
-    line.change_state(suspects, stage=QueueStage.SOLO)
-    (usual,) = line.add(1)
+    harness = queue.desk
+    solo_seqs = queue.add(2)
+    queue.change_state(solo_seqs, stage=QueueStage.SOLO)
+    (regular_seq,) = queue.add(1)
     call = "SELECT seq FROM {schema}.reserve_1($1, ARRAY[$2::bigint], '{0}', 10, $3, 0, false)"
 
     def claim() -> list[int]:
-        params = (desk.worker, identity.route_of(*JOB), LEASE)
-        return [seq for (seq,) in desk.ledger.transact_sync(lambda tx, now: tx.rows(call, params))]
+        params = (harness.worker, identity.route_of(*JOB), LEASE)
+        return [seq for (seq,) in harness.ledger.transact_sync(lambda tx, now: tx.rows(call, params))]
 
-    desk.change("UPDATE @worker SET slots = 5, seen_at = ?", desk.now)
-    assert (claim(), claim()) == ([usual], [])
-    desk.change(f"UPDATE @worker SET {gone}")
-    assert (claim(), claim(), claim()) == ([suspects[0]], [suspects[1]], [])
+    harness.change("UPDATE @worker SET slots = 5, seen_at = ?", harness.now)
+    assert (claim(), claim()) == ([regular_seq], [])
+    harness.change(f"UPDATE @worker SET {worker_change}")
+    assert (claim(), claim(), claim()) == ([solo_seqs[0]], [solo_seqs[1]], [])

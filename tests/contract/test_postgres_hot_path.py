@@ -13,7 +13,7 @@ from typing import Any
 import psycopg
 import pytest
 from tests.contract.harness import JOB, LEASE, RETRYABLE, work
-from tests.contract.reads_support import Desk
+from tests.contract.reads_support import LedgerHarness
 from tests.services.threads import no_new_threads
 
 from redrive.domain import identity
@@ -39,34 +39,37 @@ FUNCTIONS = ("accept_2", "publish_2", "reserve_2", "close_2", "extend_3", "look_
 
 @pytest.mark.promise("enqueue-not-hidden")
 @pytest.mark.parametrize("tenants", ["aaa", "aab"], ids=["one-tenant", "two-tenants"])
-def test_a_claim_passes_over_what_another_transaction_holds(database: str, tenants: str) -> None:
-    with closing(Desk(f"{database}?notify=off")) as desk, psycopg.connect(database) as holder:
-        seqs = [desk.enqueue(f"k{n}", tenant=tenant).seq for n, tenant in enumerate(tenants)]
+def test_claim_skips_rows_locked_by_another_transaction(database: str, tenants: str) -> None:
+    with closing(LedgerHarness(f"{database}?notify=off")) as harness, psycopg.connect(database) as holder:
+        seqs = [harness.enqueue(f"k{n}", tenant=tenant).seq for n, tenant in enumerate(tenants)]
         holder.execute("SELECT 1 FROM redrive.delivery_state WHERE seq = %s FOR UPDATE", [seqs[0]])
-        leases = desk.reserve(10)
+        leases = harness.reserve(10)
         assert sorted(lease.seq for lease in leases) == seqs[1:]
         holder.rollback()
-        assert [lease.seq for lease in desk.reserve(10)] == seqs[:1]
+        assert [lease.seq for lease in harness.reserve(10)] == seqs[:1]
         for lease in leases:
-            desk.end(lease, DELIVERED)
+            harness.end(lease, DELIVERED)
 
 
 @pytest.mark.promise("enqueue-not-hidden")
-def test_a_claim_takes_what_stands_behind_a_head_that_another_holds(database: str) -> None:
-    with closing(Desk(f"{database}?notify=off")) as desk, psycopg.connect(database) as holder:
-        seqs = [[desk.enqueue(f"{tenant}{n}", tenant=tenant).seq for n in range(2)] for tenant in "abc"]
+def test_claim_takes_the_row_behind_a_locked_queue_head(database: str) -> None:
+    with closing(LedgerHarness(f"{database}?notify=off")) as harness, psycopg.connect(database) as holder:
+        seqs = [[harness.enqueue(f"{tenant}{n}", tenant=tenant).seq for n in range(2)] for tenant in "abc"]
         holder.execute("SELECT 1 FROM redrive.delivery_state WHERE seq = %s FOR UPDATE", [seqs[1][0]])
-        leases = desk.reserve(3)
+        leases = harness.reserve(3)
         assert {lease.seq for lease in leases} == {seqs[0][0], seqs[1][1], seqs[2][0]}, "one of each"
         holder.rollback()
 
 
 @pytest.mark.promise("postgres-ambiguous-commit")
-def test_a_claim_whose_answer_was_lost_is_handed_over_without_what_was_held_before(database: str) -> None:
+def test_retried_claim_returns_only_the_leases_from_the_lost_response(database: str) -> None:
     claim = "SELECT seq, fence, started_at FROM redrive.reserve_1(1, ARRAY[%s::bigint], '{0}', 1, 30000000, %s, %s)"
-    with closing(Desk(f"{database}?notify=off")) as desk, psycopg.connect(database, autocommit=True) as conn:
-        seqs = [desk.enqueue(f"k{n}").seq for n in range(3)]
-        conn.execute("SELECT set_config('redrive.now', %s, false)", [str(desk.now)])
+    with (
+        closing(LedgerHarness(f"{database}?notify=off")) as harness,
+        psycopg.connect(database, autocommit=True) as conn,
+    ):
+        seqs = [harness.enqueue(f"k{n}").seq for n in range(3)]
+        conn.execute("SELECT set_config('redrive.now', %s, false)", [str(harness.now)])
         route = identity.route_of("job", 1)
         ((held, _, since),) = conn.execute(claim, [route, 0, False]).fetchall()
         (lost,) = conn.execute(claim, [route, since, False]).fetchall()
@@ -76,12 +79,12 @@ def test_a_claim_whose_answer_was_lost_is_handed_over_without_what_was_held_befo
 
 
 @pytest.mark.promise("postgres-ambiguous-commit", "claims-not-forgotten")
-def test_a_claim_whose_answer_came_is_not_handed_over_again_in_part(database: str) -> None:
+def test_acknowledged_leases_are_not_returned_again_after_a_reconnect(database: str) -> None:
     """One claim may begin its leases at two moments: fresh work, and then, with the lock of its limit, a retry."""
     url = f"{database}?notify=off"
     create(url, "test")
-    ours = "datname = current_database() AND pid <> pg_backend_pid() AND backend_type = 'client backend'"
-    cut = f"SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE {ours}"
+    own_sessions = "datname = current_database() AND pid <> pg_backend_pid() AND backend_type = 'client backend'"
+    terminate_sql = f"SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE {own_sessions}"
 
     async def main(ledger: PostgresLedger, conn: psycopg.Connection[Any]) -> None:
         worker = await ledger.register_worker("w", [JOB, ("other", 1)])
@@ -94,49 +97,57 @@ def test_a_claim_whose_answer_came_is_not_handed_over_again_in_part(database: st
             return (await ledger.claim(worker, [JOB, ("other", 1)], LaneDemand(2), LEASE)).leases
 
         retried = await enqueue("a")
-        (it,) = await claim()
-        ended = AttemptCompletion(
-            it.seq, it.fence, it.generation, it.attempt, it.started_at, it.deferrals, RETRYABLE, 0.0, 1
+        (first_lease,) = await claim()
+        failure = AttemptCompletion(
+            first_lease.seq,
+            first_lease.fence,
+            first_lease.generation,
+            first_lease.attempt,
+            first_lease.started_at,
+            first_lease.deferrals,
+            RETRYABLE,
+            0.0,
+            1,
         )
-        assert await ledger.close_attempts(worker, [ended]) == [CompletionStatus.APPLIED]
+        assert await ledger.close_attempts(worker, [failure]) == [CompletionStatus.APPLIED]
         limit = "INSERT INTO redrive.gate (kind, name, concurrency) VALUES (%s, 'job', 10)"
         conn.execute(limit, [int(GateKind.HANDLER)])
         fresh = await enqueue("b", handler="other", priority=3)
         leases = await claim()
         assert [lease.seq for lease in leases] == [retried, fresh]
         assert leases[0].started_at > leases[1].started_at, "the last is not the newest"
-        more = await enqueue("c", handler="other")
-        while conn.execute(cut).fetchall() != [(0,)]:
+        next_seq = await enqueue("c", handler="other")
+        while conn.execute(terminate_sql).fetchall() != [(0,)]:
             await asyncio.sleep(0.01)
-        assert [lease.seq for lease in await claim()] == [more]
+        assert [lease.seq for lease in await claim()] == [next_seq]
 
     with closing(PostgresLedger(url, "test")) as ledger, psycopg.connect(database, autocommit=True) as conn:
         asyncio.run(main(ledger, conn))
 
 
 @pytest.mark.promise("postgres-dedupe-race")
-def test_a_batch_takes_its_keys_in_one_order_whatever_order_it_was_given_in(database: str) -> None:
+def test_batch_locks_its_keys_in_sorted_order(database: str) -> None:
     """Else two batches with the same keys would each wait for the other. One that waits for its first key has none."""
-    with closing(Desk(f"{database}?notify=off")) as desk:
-        desk.enqueue("warm")  # its policy is on the ledger: nobody waits for that
-        first, last = sorted((desk.item(f"k{n}") for n in range(2)), key=lambda item: item.delivery_id)
+    with closing(LedgerHarness(f"{database}?notify=off")) as harness:
+        harness.enqueue("warm")  # its policy is on the ledger: nobody waits for that
+        first, last = sorted((harness.item(f"k{n}") for n in range(2)), key=lambda item: item.delivery_id)
         held, started = threading.Event(), threading.Event()
-        done = threading.Event()
+        may_commit = threading.Event()
 
         def hold() -> None:
             def operation(tx: Tx, now: int) -> None:
                 accept.accept_each(tx, "test", [first], "library", "tests")
                 held.set()
-                assert done.wait(10)
+                assert may_commit.wait(10)
 
-            desk.ledger.transact_sync(operation, "enqueue")
+            harness.ledger.transact_sync(operation, "enqueue")
 
         def batch() -> list[bool]:
             def operation(tx: Tx, now: int) -> Any:
                 started.set()
                 return accept.accept_each(tx, "test", [last, first], "library", "tests")
 
-            return [made.decided == AcceptResult.CREATED for made in desk.ledger.transact_sync(operation, "enqueue")]
+            return [job.decided == AcceptResult.CREATED for job in harness.ledger.transact_sync(operation, "enqueue")]
 
         with ThreadPoolExecutor(2) as threads, psycopg.connect(database, autocommit=True) as conn:
             holder = threads.submit(hold)
@@ -144,10 +155,12 @@ def test_a_batch_takes_its_keys_in_one_order_whatever_order_it_was_given_in(data
                 assert held.wait(10)
                 waiting = threads.submit(batch)
                 assert started.wait(10)
-                waits = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
-                end = time.monotonic() + 10
-                while not conn.execute(waits).fetchall():
-                    assert time.monotonic() < end, "it does not wait"
+                blocked_query = (
+                    "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
+                )
+                deadline = time.monotonic() + 10
+                while not conn.execute(blocked_query).fetchall():
+                    assert time.monotonic() < deadline, "it does not wait"
                     time.sleep(0.01)
                 conn.execute("SET lock_timeout = '200ms'")
                 with conn.transaction(force_rollback=True):
@@ -158,19 +171,19 @@ def test_a_batch_takes_its_keys_in_one_order_whatever_order_it_was_given_in(data
                     ).fetchall()
                 assert row == (99,)
             finally:
-                done.set()
+                may_commit.set()
             holder.result(10)
             assert waiting.result(10) == [True, False]
 
 
-def shown(tx: PsycopgTx) -> dict[str, str]:
+def session_settings(tx: PsycopgTx) -> dict[str, str]:
     names = ("statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout", "synchronous_commit", "jit")
     return {name: tx.conn.execute(f"SHOW {name}").fetchall()[0][0] for name in names}
 
 
 @pytest.mark.promise("postgres-limits")
 @pytest.mark.parametrize("pooled", ["off", "on"])
-def test_no_statement_of_ours_waits_for_ever_and_every_commit_is_durable(database: str, pooled: str) -> None:
+def test_sessions_set_timeouts_and_synchronous_commit(database: str, pooled: str) -> None:
     """Whatever the database's defaults are; behind a pooler each transaction brings its settings along."""
     limits = {
         "statement_timeout": "1min",
@@ -183,25 +196,27 @@ def test_no_statement_of_ours_waits_for_ever_and_every_commit_is_durable(databas
         name = conn.info.dbname
         for setting in ("synchronous_commit = off", "statement_timeout = 0", "lock_timeout = 0"):
             conn.execute(f"ALTER DATABASE {name} SET {setting}")
-    with closing(Desk(f"{database}?notify=off")):
+    with closing(LedgerHarness(f"{database}?notify=off")):
         pass
     with closing(PostgresLedger(f"{database}?notify=off&pooled={pooled}", "test")) as ledger:
-        assert ledger.transact_sync(lambda tx, now: shown(tx)) == limits
+        assert ledger.transact_sync(lambda tx, now: session_settings(tx)) == limits
     with psycopg.connect(database) as conn:
         rows = conn.execute(
             "SELECT proname, proconfig FROM pg_proc"
             " WHERE pronamespace = 'redrive'::regnamespace AND proname = ANY (%s)",
             [list(FUNCTIONS)],
         ).fetchall()
-    settings = {name: dict(one.split("=") for one in config) for name, config in rows}
+    settings = {name: dict(entry.split("=") for entry in config) for name, config in rows}
     assert settings.keys() == set(FUNCTIONS)
     for name in FUNCTIONS[2:]:
-        most = "100ms" if name == "close_2" else "5s"
-        assert settings[name]["lock_timeout"] == most, f"{name}: a claim or a close stands behind nobody for long"
-    assert all(one["enable_seqscan"] == "off" for one in settings.values())
+        lock_timeout = "100ms" if name == "close_2" else "5s"
+        assert settings[name]["lock_timeout"] == lock_timeout, (
+            f"{name}: a claim or a close stands behind nobody for long"
+        )
+    assert all(function_settings["enable_seqscan"] == "off" for function_settings in settings.values())
 
 
-class Slow:
+class BlockingWriter:
     """A writer that writes nothing, and takes its time over the first group."""
 
     def __init__(self) -> None:
@@ -218,7 +233,7 @@ class Slow:
         raise AssertionError("nobody waits for anybody")
 
 
-class Aside(Slow):
+class ContendedWriter(BlockingWriter):
     """A writer that has to wait for others' transactions with every order but the first."""
 
     def __init__(self) -> None:
@@ -235,40 +250,40 @@ class Aside(Slow):
         return True
 
 
-def order(*keys: str) -> EnqueueRequest:
+def accept_request(*keys: str) -> EnqueueRequest:
     items = [work(key) for key in keys]
     return EnqueueRequest("library", "tests", items)
 
 
 @pytest.mark.promise("postgres-coalesced")
-def test_orders_share_a_statement_unless_they_name_the_same_work() -> None:
-    writer = Slow()
+def test_enqueue_requests_are_coalesced_unless_they_share_a_key() -> None:
+    writer = BlockingWriter()
     coalescer = Coalescer(writer, None)
     with ThreadPoolExecutor(6) as threads:
-        futures = [threads.submit(coalescer.take, order("first"), {})]
+        futures = [threads.submit(coalescer.take, accept_request("first"), {})]
         assert writer.entered.wait(10)
         for keys in (["a"], ["b", "c"], ["b"], ["d"]):
-            futures.append(threads.submit(coalescer.take, order(*keys), {}))
-            end = time.monotonic() + 10
+            futures.append(threads.submit(coalescer.take, accept_request(*keys), {}))
+            deadline = time.monotonic() + 10
             while coalescer._queue.qsize() < len(futures) - 1:
-                assert time.monotonic() < end
+                assert time.monotonic() < deadline
                 time.sleep(0.001)
         writer.go_on.set()
         for future in futures:
             future.result(10)
     coalescer.close()
-    of = {identity.delivery_id("job", "acme", key): key for key in ("first", "a", "b", "c", "d")}
-    assert [[of[key] for key in keys] for keys, _ in writer.groups] == [["first"], ["a", "b", "c"], ["b", "d"]]
+    key_by_id = {identity.delivery_id("job", "acme", key): key for key in ("first", "a", "b", "c", "d")}
+    assert [[key_by_id[key] for key in keys] for keys, _ in writer.groups] == [["first"], ["a", "b", "c"], ["b", "d"]]
 
 
 @pytest.mark.promise("no-thread-fails-alone")
-def test_an_order_without_a_thread_is_refused_and_keeps_no_other_waiting() -> None:
+def test_enqueue_fails_without_blocking_others_when_no_thread_can_start() -> None:
     """Neither the thread that writes, nor one to wait in for somebody's transaction."""
-    writer = Aside()
+    writer = ContendedWriter()
     coalescer = Coalescer(writer, None)
 
     def take(key: str) -> None:
-        asyncio.run(asyncio.wait_for(coalescer.take_async(order(key), {}), 10))
+        asyncio.run(asyncio.wait_for(coalescer.take_async(accept_request(key), {}), 10))
 
     with no_new_threads(), pytest.raises(RuntimeError, match="can't start new thread"):
         take("a")
@@ -277,11 +292,11 @@ def test_an_order_without_a_thread_is_refused_and_keeps_no_other_waiting() -> No
         take("c")
     take("d")
     coalescer.close()
-    assert writer.aside == [list(accept.keys_of(order("d")))], "what was refused is not written later"
+    assert writer.aside == [list(accept.keys_of(accept_request("d")))], "what was refused is not written later"
 
 
 @pytest.mark.promise("no-thread-fails-alone")
-def test_a_ledger_that_could_start_no_thread_claims_and_listens_when_it_can(database: str) -> None:
+def test_claim_and_listen_recover_after_a_thread_start_failure(database: str) -> None:
     create(database, "test")
     with closing(PostgresLedger(database, "test")) as ledger:
         worker = asyncio.run(ledger.register_worker("w", [JOB]))
@@ -295,19 +310,19 @@ def test_a_ledger_that_could_start_no_thread_claims_and_listens_when_it_can(data
             with pytest.raises(RuntimeError, match="can't start new thread"):
                 ledger.subscribe(lambda: None)
         assert claim() == []
-        heard = threading.Event()
-        ledger.subscribe(heard.set)
-        assert heard.wait(10)
+        notified = threading.Event()
+        ledger.subscribe(notified.set)
+        assert notified.wait(10)
 
 
 @pytest.mark.promise("postgres-notify-hint")
-def test_a_notification_that_came_too_soon_is_made_up_for() -> None:
-    writer, woken = Slow(), threading.Event()
+def test_throttled_notification_is_sent_later() -> None:
+    writer, woken = BlockingWriter(), threading.Event()
     writer.go_on.set()
     coalescer = Coalescer(writer, woken.set, clock=lambda: 0.0)
-    coalescer.take(order("a"), {})
+    coalescer.take(accept_request("a"), {})
     assert not woken.is_set(), "the first one carries its own"
-    coalescer.take(order("b"), {})
+    coalescer.take(accept_request("b"), {})
     assert woken.wait(10)
     coalescer.close()
     assert [notify for _, notify in writer.groups] == [True, False]
@@ -315,7 +330,7 @@ def test_a_notification_that_came_too_soon_is_made_up_for() -> None:
 
 @pytest.mark.promise("postgres-clock")
 def test_ledger_time_is_the_servers_clock_and_goes_on_within_a_transaction(database: str) -> None:
-    with closing(Desk(f"{database}?notify=off")):
+    with closing(LedgerHarness(f"{database}?notify=off")):
         pass
     url = PostgresUrl.parse(database)
     with closing(connect(url)) as conn, conn.transaction():
@@ -331,8 +346,8 @@ def test_ledger_time_is_the_servers_clock_and_goes_on_within_a_transaction(datab
 
 
 @pytest.mark.promise("postgres-plans")
-def test_only_live_work_is_on_the_hot_tables_indexes_and_its_pages_are_kept_apart(database: str) -> None:
-    with closing(Desk(f"{database}?notify=off")), psycopg.connect(database) as conn:
+def test_state_table_has_partial_indexes_and_tuned_storage_options(database: str) -> None:
+    with closing(LedgerHarness(f"{database}?notify=off")), psycopg.connect(database) as conn:
         partial = conn.execute(
             "SELECT c.relname, pg_get_expr(i.indpred, i.indrelid)"
             " FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid"
@@ -342,25 +357,27 @@ def test_only_live_work_is_on_the_hot_tables_indexes_and_its_pages_are_kept_apar
     assert partial
     for name, predicate in partial:
         assert any(word in str(predicate) for word in ("disposition", "hold")), f"{name} holds finished work too"
-    given = dict(option.split("=") for option in options)
-    assert int(given["fillfactor"]) < 100
-    assert float(given["autovacuum_vacuum_scale_factor"]) < 0.2, "the server's own default waits for a fifth to be dead"
+    storage_options = dict(option.split("=") for option in options)
+    assert int(storage_options["fillfactor"]) < 100
+    assert float(storage_options["autovacuum_vacuum_scale_factor"]) < 0.2, (
+        "the server's own default waits for a fifth to be dead"
+    )
 
 
 @pytest.mark.promise("postgres-notify-hint")
-def test_whoever_listens_does_so_again_when_the_connection_was_lost(database: str) -> None:
-    heard: queue.SimpleQueue[None] = queue.SimpleQueue()
+def test_listener_reconnects_after_losing_its_connection(database: str) -> None:
+    notifications: queue.SimpleQueue[None] = queue.SimpleQueue()
     with psycopg.connect(database, autocommit=True) as conn:
-        listener = Listener(PostgresUrl.parse(database), lambda: heard.put(None), ())
+        listener = Listener(PostgresUrl.parse(database), lambda: notifications.put(None), ())
         listener.start()
         try:
-            heard.get(timeout=10)  # it listens
+            notifications.get(timeout=10)  # it listens
             conn.execute(
                 "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database()"
                 " AND pid <> pg_backend_pid() AND backend_type = 'client backend'"
             )
-            heard.get(timeout=10)  # it listens again, and looks for what it missed
+            notifications.get(timeout=10)  # it listens again, and looks for what it missed
             conn.execute("NOTIFY redrive")
-            heard.get(timeout=10)
+            notifications.get(timeout=10)
         finally:
             listener.stop()

@@ -13,7 +13,16 @@ from typing import Any
 from uuid import UUID
 
 import pytest
-from tests.contract.sql_support import SCHEMA, Sql, each, one, refusal, session, some_json, some_text
+from tests.contract.sql_support import (
+    SCHEMA,
+    Sql,
+    error_message,
+    select_each,
+    select_one,
+    session,
+    some_json,
+    some_text,
+)
 from tests.services.postgres import PostgresServer
 from tests.unit.domain.identity_reference import CASES, from_json, frozen, reference_item
 
@@ -55,7 +64,9 @@ def sql_part(part: Any) -> tuple[str, list[Any]]:
             return "@tuple(VARIADIC '{}')", []
         case tuple():
             inner = [sql_part(item) for item in part]
-            return f"@tuple({', '.join(text for text, _ in inner)})", [param for _, own in inner for param in own]
+            return f"@tuple({', '.join(text for text, _ in inner)})", [
+                param for _, part_params in inner for param in part_params
+            ]
     raise AssertionError(part)
 
 
@@ -66,31 +77,31 @@ def test_frozen_vector(sql: Sql, name: str) -> None:
     parts = tuple(map(from_json, vector["parts"]))
     raw, number = bytes.fromhex(vector["id_hex"]), int(vector["number"])
     encoded = [sql_part(part) for part in parts]
-    assert one(sql, encoded[-1][0], *encoded[-1][1]) == reference_item(parts[-1])
-    text, params = "||".join(t for t, _ in encoded), [param for _, own in encoded for param in own]
-    assert one(sql, f"@derive(%s, {text})", vector["kind"], *params) == raw
-    assert one(sql, "@number_of(%s::bytea)", raw) == number
-    assert one(sql, "@to_text('dlv', %s::bytea)", raw) == f"dlv_{vector['base32']}"
-    assert one(sql, "@from_text('dlv', %s)", f"dlv_{vector['base32']}") == raw
+    assert select_one(sql, encoded[-1][0], *encoded[-1][1]) == reference_item(parts[-1])
+    text, params = "||".join(t for t, _ in encoded), [param for _, part_params in encoded for param in part_params]
+    assert select_one(sql, f"@derive(%s, {text})", vector["kind"], *params) == raw
+    assert select_one(sql, "@number_of(%s::bytea)", raw) == number
+    assert select_one(sql, "@to_text('dlv', %s::bytea)", raw) == f"dlv_{vector['base32']}"
+    assert select_one(sql, "@from_text('dlv', %s)", f"dlv_{vector['base32']}") == raw
     match vector["kind"], parts:
         case "delivery", ("webhook", tenant, (bytes() as event, destination)):
-            assert one(sql, "@webhook_delivery_id(%s, %s::bytea, %s)", tenant, event, destination) == raw
+            assert select_one(sql, "@webhook_delivery_id(%s, %s::bytea, %s)", tenant, event, destination) == raw
         case "delivery", (handler, tenant, _):
             key, params = encoded[-1]
-            assert one(sql, f"@delivery_id(%s, %s, {key})", handler, tenant, *params) == raw
+            assert select_one(sql, f"@delivery_id(%s, %s, {key})", handler, tenant, *params) == raw
         case "event", (tenant, _):
             key, params = encoded[-1]
-            assert one(sql, f"@event_id(%s, {key})", tenant, *params) == raw
+            assert select_one(sql, f"@event_id(%s, {key})", tenant, *params) == raw
         case "generation", (delivery, generation):
-            assert one(sql, "@replay_id(%s::bytea, %s)", delivery, generation) == raw
+            assert select_one(sql, "@replay_id(%s::bytea, %s)", delivery, generation) == raw
         case "attempt", (delivery, fence):
-            assert one(sql, "@attempt_id(%s::bytea, %s)", delivery, fence) == raw
+            assert select_one(sql, "@attempt_id(%s::bytea, %s)", delivery, fence) == raw
         case "route", (handler, version):
-            assert one(sql, "@route_of(%s, %s::int)", handler, version) == number
+            assert select_one(sql, "@route_of(%s, %s::int)", handler, version) == number
         case "flow", (handler, version, destination, tenant):
-            assert one(sql, "@flow_of(%s, %s::int, %s, %s)", handler, version, destination, tenant) == number
+            assert select_one(sql, "@flow_of(%s, %s::int, %s, %s)", handler, version, destination, tenant) == number
         case "share", (tenant,):
-            assert one(sql, "@share_of(%s)", tenant) == number
+            assert select_one(sql, "@share_of(%s)", tenant) == number
         case _:
             pytest.fail(f"no function derives {vector['kind']}")
 
@@ -98,9 +109,9 @@ def test_frozen_vector(sql: Sql, name: str) -> None:
 @pytest.mark.promise("sql-identity")
 def test_names_with_backslashes_and_other_scripts(sql: Sql) -> None:
     for name in ("a\\b", "\\x41", "\\\\101", "caf\u00e9", "\U0001f4e6", "tab\there"):
-        assert one(sql, "@delivery_id(%s, %s, @key_of('1'))", name, name) == identity.delivery_id(name, name, 1)
-        assert one(sql, "@flow_of(%s, 3, %s, %s)", name, name, name) == identity.flow_of(name, 3, name, name)
-        assert one(sql, "@payload_hash(%s, %s::bytea)", name, name.encode()) == payload_hash(name, name.encode())
+        assert select_one(sql, "@delivery_id(%s, %s, @key_of('1'))", name, name) == identity.delivery_id(name, name, 1)
+        assert select_one(sql, "@flow_of(%s, 3, %s, %s)", name, name, name) == identity.flow_of(name, 3, name, name)
+        assert select_one(sql, "@payload_hash(%s, %s::bytea)", name, name.encode()) == payload_hash(name, name.encode())
 
 
 @pytest.mark.promise("sql-identity")
@@ -113,8 +124,8 @@ def test_the_session_s_settings_do_not_matter(sql: Sql) -> None:
         sql.execute("SET LOCAL bytea_output = escape")
         sql.execute("SET LOCAL search_path = pg_temp")
         key = json.dumps("\x00\\")
-        assert one(sql, "encode(@delivery_id(%s, 't', @key_of(%s)), 'hex')", "a\\b", key) == expected[0].hex()
-        assert one(sql, "@canonical_json(%s)", text) == expected[1]
+        assert select_one(sql, "encode(@delivery_id(%s, 't', @key_of(%s)), 'hex')", "a\\b", key) == expected[0].hex()
+        assert select_one(sql, "@canonical_json(%s)", text) == expected[1]
 
 
 # ---- IDs as text ------------------------------------------------------------------------------
@@ -125,10 +136,10 @@ def test_ids_as_text(sql: Sql) -> None:
     rng = random.Random(1)
     ids = [bytes(16), b"\xff" * 16, *(rng.randbytes(16) for _ in range(500))]
     texts = [identity.to_text("evt", raw) for raw in ids]
-    assert each(sql, "@to_text('evt', v)", ids, "bytea") == texts
-    assert each(sql, "@from_text('evt', v)", texts) == ids
-    alike = [text.upper().replace("0", "O").replace("1", rng.choice("iIlL")) for text in texts]
-    assert each(sql, "@from_text('evt', v)", alike) == ids
+    assert select_each(sql, "@to_text('evt', v)", ids, "bytea") == texts
+    assert select_each(sql, "@from_text('evt', v)", texts) == ids
+    lookalikes = [text.upper().replace("0", "O").replace("1", rng.choice("iIlL")) for text in texts]
+    assert select_each(sql, "@from_text('evt', v)", lookalikes) == ids
 
 
 @pytest.mark.promise("sql-bad-input")
@@ -136,16 +147,16 @@ def test_ids_as_text(sql: Sql) -> None:
     "text",
     ["", "dlv_", "evt_" + "0" * 26, "dlv_" + "0" * 25, "dlv_" + "0" * 27, "dlv_" + "u" * 26, "dlv_8" + "0" * 25, "dlv"],
 )
-def test_what_is_no_id(sql: Sql, text: str) -> None:
+def test_malformed_ids_are_refused(sql: Sql, text: str) -> None:
     with pytest.raises(InvalidInput):
         identity.from_text("dlv", text)
-    assert "dlv_ ID" in refusal(sql, "@from_text('dlv', %s)", text)
+    assert "dlv_ ID" in error_message(sql, "@from_text('dlv', %s)", text)
 
 
 # ---- keys -------------------------------------------------------------------------------------
 
 
-def some_key(rng: random.Random, depth: int = 0) -> Any:
+def random_key(rng: random.Random, depth: int = 0) -> Any:
     match rng.randrange(8 if depth < 4 else 5):
         case 0:
             return None
@@ -158,13 +169,13 @@ def some_key(rng: random.Random, depth: int = 0) -> Any:
         case 4:
             return some_text(rng)
         case _:
-            return [some_key(rng, depth + 1) for _ in range(rng.randrange(4))]
+            return [random_key(rng, depth + 1) for _ in range(rng.randrange(4))]
 
 
 @pytest.mark.promise("sql-identity")
 def test_keys_given_as_json(sql: Sql) -> None:
     rng = random.Random(2)
-    texts = [some_json(rng, some_key(rng)) for _ in range(3000)]
+    texts = [some_json(rng, random_key(rng)) for _ in range(3000)]
     accepted: dict[str, bytes] = {}
     for text in texts:
         try:
@@ -172,18 +183,18 @@ def test_keys_given_as_json(sql: Sql) -> None:
         except InvalidInput:
             pass
     assert len(accepted) > 1000
-    refused = each(sql, f"pg_temp.refused('SELECT {SCHEMA}.key_of($1::json)', v)", texts)
+    refused = select_each(sql, f"pg_temp.refused('SELECT {SCHEMA}.key_of($1::json)', v)", texts)
     assert [text not in accepted for text in texts] == refused
     assert True in refused
-    assert each(sql, "@key_of(v::json)", list(accepted)) == list(accepted.values())
-    assert each(sql, "@delivery_id('h', 't', @key_of(v::json))", list(accepted)) == [
+    assert select_each(sql, "@key_of(v::json)", list(accepted)) == list(accepted.values())
+    assert select_each(sql, "@delivery_id('h', 't', @key_of(v::json))", list(accepted)) == [
         identity.delivery_id("h", "t", json.loads(text)) for text in accepted
     ]
 
 
 @pytest.mark.promise("sql-bad-input")
 @pytest.mark.parametrize(
-    ("key", "says"),
+    ("key", "expected_error"),
     [
         (None, "key is missing"),
         ("null", "key is missing"),
@@ -204,20 +215,20 @@ def test_keys_given_as_json(sql: Sql) -> None:
         ("[" * 200 + "1" + "]" * 200, "nested too deeply"),
     ],
 )
-def test_keys_that_are_refused(sql: Sql, key: str | None, says: str) -> None:
-    assert says in refusal(sql, "@key_of(%s)", key)
+def test_keys_that_are_refused(sql: Sql, key: str | None, expected_error: str) -> None:
+    assert expected_error in error_message(sql, "@key_of(%s)", key)
 
 
 @pytest.mark.promise("sql-identity")
 def test_the_longest_key(sql: Sql) -> None:
-    assert len(one(sql, "@key_of(%s)", json.dumps("x" * 4078))) == identity.MAX_KEY_BYTES
-    assert one(sql, "@key_of(%s)", str(2**256 - 1)) == identity.encode_key(2**256 - 1)
+    assert len(select_one(sql, "@key_of(%s)", json.dumps("x" * 4078))) == identity.MAX_KEY_BYTES
+    assert select_one(sql, "@key_of(%s)", str(2**256 - 1)) == identity.encode_key(2**256 - 1)
     deep = "[" * 100 + "1" + "]" * 100
-    assert one(sql, "@key_of(%s)", deep) == identity.encode_key(json.loads(deep))
+    assert select_one(sql, "@key_of(%s)", deep) == identity.encode_key(json.loads(deep))
 
 
 @pytest.mark.promise("sql-identity")
-def test_keys_as_people_see_them(sql: Sql) -> None:
+def test_key_display_text_matches_python(sql: Sql) -> None:
     keys: list[Any] = [
         "order-1",
         7,
@@ -228,7 +239,9 @@ def test_keys_as_people_see_them(sql: Sql) -> None:
         ["a" * 150, "b" * 150],
         "\\u0000 \\",
     ]
-    assert each(sql, "@key_text(v::json)", list(map(json.dumps, keys))) == [identity.key_text(key) for key in keys]
+    assert select_each(sql, "@key_text(v::json)", list(map(json.dumps, keys))) == [
+        identity.key_text(key) for key in keys
+    ]
 
 
 # ---- filters, names, policies -----------------------------------------------------------------
@@ -240,15 +253,19 @@ def test_event_filters(sql: Sql) -> None:
     segments = ["a", "b", "A", "a_b", "axb", "-", "aa"]
     cases = []
     for _ in range(3000):
-        wanted = [rng.choice((*segments, "*", "*")) for _ in range(rng.randrange(1, 5))]
-        text = rng.choice((".".join(wanted), ".".join(wanted), ".".join([*wanted, "**"]), "*", "**"))
-        have = [rng.choice(segments) if item == "*" or rng.random() < 0.1 else item for item in wanted]
-        have = have[: rng.choice((9, 9, 1, 2))] + rng.choice(([], [], ["a"], ["a", "b"]))
-        cases.append((text, ".".join(have)))
+        pattern_segments = [rng.choice((*segments, "*", "*")) for _ in range(rng.randrange(1, 5))]
+        text = rng.choice(
+            (".".join(pattern_segments), ".".join(pattern_segments), ".".join([*pattern_segments, "**"]), "*", "**")
+        )
+        type_segments = [
+            rng.choice(segments) if item == "*" or rng.random() < 0.1 else item for item in pattern_segments
+        ]
+        type_segments = type_segments[: rng.choice((9, 9, 1, 2))] + rng.choice(([], [], ["a"], ["a", "b"]))
+        cases.append((text, ".".join(type_segments)))
     expected = [EventFilter.parse(text).matches(event_type) for text, event_type in cases]
     assert 500 < sum(expected) < 2500
     pairs = [json.dumps(case) for case in cases]
-    assert each(sql, "@filter_matches(v::json->>0, v::json->>1)", pairs) == expected
+    assert select_each(sql, "@filter_matches(v::json->>0, v::json->>1)", pairs) == expected
 
 
 def python_refuses(check: Callable[[object, str], object], value: str) -> bool:
@@ -269,7 +286,7 @@ def python_refuses(check: Callable[[object, str], object], value: str) -> bool:
     ],
 )
 @pytest.mark.full
-def test_names(sql: Sql, function: str, check: Callable[[object, str], object]) -> None:
+def test_name_validation_matches_python(sql: Sql, function: str, check: Callable[[object, str], object]) -> None:
     points = [*range(1, 0x3100), 0xE000, 0xFEFF, 0xFFFF, 0x10000, 0x10FFFF]
     names = [form.format(chr(point)) for point in points for form in ("{}", "a{}b", "{}b", "b{}")]
     names += [
@@ -289,13 +306,17 @@ def test_names(sql: Sql, function: str, check: Callable[[object, str], object]) 
     expected = [python_refuses(check, name) for name in names]
     assert True in expected
     assert False in expected
-    got = each(sql, f"pg_temp.refused('SELECT {SCHEMA}.{function}($1, ''name'')', v)", names)
-    assert [repr(name) for name, a, b in zip(names, got, expected, strict=True) if a is not b] == []
+    refused_in_sql = select_each(sql, f"pg_temp.refused('SELECT {SCHEMA}.{function}($1, ''name'')', v)", names)
+    assert [
+        repr(name)
+        for name, sql_refuses, python_result in zip(names, refused_in_sql, expected, strict=True)
+        if sql_refuses is not python_result
+    ] == []
 
 
-def some_policy(rng: random.Random) -> Policy:
-    def time(most: int) -> int:
-        return rng.randrange(1_000_000, most) | 1  # odd and over a second, so that it does not look like seconds
+def random_policy(rng: random.Random) -> Policy:
+    def time(maximum: int) -> int:
+        return rng.randrange(1_000_000, maximum) | 1  # odd and over a second, so that it does not look like seconds
 
     floor, cap = sorted((time(10**9), time(10**9)))
     return Policy(
@@ -312,21 +333,21 @@ def some_policy(rng: random.Random) -> Policy:
 
 
 @pytest.mark.promise("sql-bad-input")
-def test_policies(sql: Sql) -> None:
+def test_policy_parsing_matches_python(sql: Sql) -> None:
     rng = random.Random(6)
-    policies = [JOBS, WEBHOOKS, *(some_policy(rng) for _ in range(300))]
+    policies = [JOBS, WEBHOOKS, *(random_policy(rng) for _ in range(300))]
     policies = [*policies, Policy(count_throttled=True)]
-    found = each(sql, "to_json(@policy_of(v::json, 'policy'))", [policy.spec() for policy in policies])
-    assert found == [
+    sql_policies = select_each(sql, "to_json(@policy_of(v::json, 'policy'))", [policy.spec() for policy in policies])
+    assert sql_policies == [
         {"spec": p.spec(), "version": p.version, "max_attempts": p.max_attempts, "max_age": p.max_age} for p in policies
     ]
-    for given in ("{}", '{"max_attempts": 3, "factor": 2}', '{"factor": 1e1, "jitter": "none"}'):
-        assert one(sql, "(@policy_of(%s, 'policy')).version", given) == Policy.from_spec(given).version
+    for spec in ("{}", '{"max_attempts": 3, "factor": 2}', '{"factor": 1e1, "jitter": "none"}'):
+        assert select_one(sql, "(@policy_of(%s, 'policy')).version", spec) == Policy.from_spec(spec).version
 
 
 @pytest.mark.promise("sql-bad-input")
 @pytest.mark.parametrize(
-    ("given", "says"),
+    ("spec", "expected_error"),
     [
         ("[]", "must be an object"),
         ('{"max_attempt": 3}', "unknown field"),
@@ -347,22 +368,22 @@ def test_policies(sql: Sql) -> None:
         ('{"on_unknown": "ask"}', "on_unknown must be"),
     ],
 )
-def test_policies_that_are_refused(sql: Sql, given: str, says: str) -> None:
-    assert says in refusal(sql, "@policy_of(%s, 'policy')", given)
+def test_policies_that_are_refused(sql: Sql, spec: str, expected_error: str) -> None:
+    assert expected_error in error_message(sql, "@policy_of(%s, 'policy')", spec)
 
 
 @pytest.mark.promise("policy-times")
 @pytest.mark.parametrize("field", ["max_age", "base"])
-def test_times_of_a_policy_read_as_in_python(sql: Sql, field: str) -> None:
-    given = ['"5m"', '"1h30m"', '"500ms"', '"90s"', '"2d"', '"1800us"', "1000", "250000", "3600000000"]
+def test_policy_durations_parse_as_in_python(sql: Sql, field: str) -> None:
+    durations = ['"5m"', '"1h30m"', '"500ms"', '"90s"', '"2d"', '"1800us"', "1000", "250000", "3600000000"]
     numbers = [1, 5, 60, 999, 1200, 3600, 5400, 36_000, 86_400, 432_000, 604_800, 2_592_000, 31_536_000]
     numbers += [1234, 90_061, 432_001, 1_000_000, 60_000_000, 315_360_001, 432_000_000]
-    told = list[str]()
-    sql.add_notice_handler(lambda notice: told.append(str(notice.message_primary)))
-    for text in [*given, *map(str, numbers)]:
-        told.clear()
+    notices = list[str]()
+    sql.add_notice_handler(lambda notice: notices.append(str(notice.message_primary)))
+    for text in [*durations, *map(str, numbers)]:
+        notices.clear()
         with warnings.catch_warnings(record=True) as caught:
             warnings.simplefilter("always")
             expected = getattr(Policy(**{field: json.loads(text)}), field)
-        assert one(sql, f"@policy_time(%s, '{field}')", text) == expected
-        assert told == [str(warning.message).partition(": ")[0].replace("policy", "redrive:") for warning in caught]
+        assert select_one(sql, f"@policy_time(%s, '{field}')", text) == expected
+        assert notices == [str(warning.message).partition(": ")[0].replace("policy", "redrive:") for warning in caught]

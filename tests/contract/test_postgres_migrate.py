@@ -26,7 +26,7 @@ from redrive.errors import (
     NotALedger,
     NotFound,
 )
-from redrive.ledger import migrate as rules
+from redrive.ledger import migrate as ledger_migrate
 from redrive.ledger import opening
 from redrive.ledger.migrate import SchemaMigration
 from redrive.ledger.postgres import install, migrate
@@ -35,7 +35,7 @@ from redrive.ledger.postgres.tx import PsycopgTx
 
 ENVIRONMENT = "test"
 ALL = migrate.migrations()
-BOTH = install.functions()
+FUNCTION_SCRIPTS = install.functions()
 ADDING = SchemaMigration(
     ALL[-1].version + 1,
     "adding",
@@ -53,12 +53,12 @@ LATER = SchemaMigration(ADDING.version + 2, "later", "CREATE TABLE {schema}.late
 FAILING = SchemaMigration(ADDING.version, "failing", "CREATE TABLE {schema}.half (a integer);\nSELECT 1 / 0;\n")
 
 
-def known(monkeypatch: pytest.MonkeyPatch, *steps: SchemaMigration) -> None:
+def patch_migrations(monkeypatch: pytest.MonkeyPatch, *steps: SchemaMigration) -> None:
     """This release knows these steps."""
-    monkeypatch.setattr(rules, "load", lambda package: steps)
+    monkeypatch.setattr(ledger_migrate, "load", lambda package: steps)
 
 
-def check(url: str, environment: str = ENVIRONMENT) -> None:
+def assert_opens(url: str, environment: str = ENVIRONMENT) -> None:
     """The ledger can be opened."""
     opening.open_ledger(url, environment).close()
 
@@ -74,19 +74,19 @@ def dump(server: PostgresServer, url: str) -> str:
     """Everything in the database but times."""
     database = url.partition("?")[0]
     options = ["--no-comments", "--inserts", "--exclude-table-data=*.schema_migration", "--exclude-table-data=*.ledger"]
-    done = subprocess.run(
+    process = subprocess.run(
         [server.bin / "pg_dump", *options, database], capture_output=True, text=True, check=True, timeout=60
     )
-    lines = [line for line in done.stdout.splitlines() if not line.startswith((r"\restrict", r"\unrestrict"))]
+    lines = [line for line in process.stdout.splitlines() if not line.startswith((r"\restrict", r"\unrestrict"))]
     schemas = query(url, "SELECT nspname FROM pg_namespace WHERE nspname NOT LIKE 'pg_%' ORDER BY 1")
     lines += [repr(schemas)]
-    if "CREATE FUNCTION redrive.clock_us" in done.stdout:
+    if "CREATE FUNCTION redrive.clock_us" in process.stdout:
         lines += map(repr, query(url, "SELECT version, name, digest, breaking FROM redrive.schema_migration"))
         lines += map(repr, query(url, "SELECT environment FROM redrive.ledger"))
     return "\n".join(lines)
 
 
-def running(url: str, version: str, seen_ago_s: int = 1, stopped: bool = False) -> None:
+def insert_worker(url: str, version: str, seen_ago_s: int = 1, stopped: bool = False) -> None:
     """A worker of another release."""
     query(
         url,
@@ -99,7 +99,7 @@ def running(url: str, version: str, seen_ago_s: int = 1, stopped: bool = False) 
     )
 
 
-def planted(url: str) -> list[tuple[Any, ...]]:
+def insert_identities(url: str) -> list[tuple[Any, ...]]:
     """A delivery with its identity, and what it was before; written as the schema allows."""
     query(
         url,
@@ -127,7 +127,7 @@ def test_a_new_schema_becomes_a_ledger_and_doing_it_again_changes_nothing(
     postgres: PostgresServer, database: str
 ) -> None:
     assert opening.create(database, ENVIRONMENT) == list(ALL)
-    check(database)
+    assert_opens(database)
     before = dump(postgres, database)
     assert opening.create(database, ENVIRONMENT) == []
     assert dump(postgres, database) == before
@@ -143,10 +143,10 @@ def test_a_new_schema_becomes_a_ledger_and_doing_it_again_changes_nothing(
 
 
 @pytest.mark.promise("postgres-url")
-def test_the_schemas_name_is_the_urls_and_nothing_goes_elsewhere(database: str) -> None:
+def test_objects_are_created_only_in_the_schema_named_by_the_url(database: str) -> None:
     opening.create(f"{database}?schema=other_1", ENVIRONMENT)
-    check(f"{database}?schema=other_1")
-    placed = query(
+    assert_opens(f"{database}?schema=other_1")
+    schemas = query(
         database,
         "SELECT DISTINCT n.nspname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace"
         " WHERE n.nspname NOT LIKE 'pg\\_%%' AND n.nspname <> 'information_schema'"
@@ -154,9 +154,9 @@ def test_the_schemas_name_is_the_urls_and_nothing_goes_elsewhere(database: str) 
         " WHERE n.nspname NOT LIKE 'pg\\_%%' AND n.nspname <> 'information_schema' AND %s",
         True,
     )
-    assert placed == [("other_1",)]
+    assert schemas == [("other_1",)]
     opening.create(database, "prod")
-    check(database, "prod")
+    assert_opens(database, "prod")
     assert query(database, "SELECT environment FROM other_1.ledger") == [(ENVIRONMENT,)]
 
 
@@ -176,35 +176,35 @@ def test_processes_that_create_one_ledger_at_once_all_succeed(database: str) -> 
 
 @pytest.mark.promise("postgres-migrations")
 @pytest.mark.full
-def test_a_schema_of_something_else_is_refused_unchanged(postgres: PostgresServer, database: str) -> None:
-    for made in (
+def test_schema_with_foreign_objects_is_refused_unchanged(postgres: PostgresServer, database: str) -> None:
+    for ddl in (
         "CREATE TABLE redrive.customer (name text)",
         "CREATE FUNCTION redrive.f() RETURNS int LANGUAGE sql AS 'SELECT 1'",
         "CREATE TABLE redrive.schema_migration (version text)",
         "CREATE TYPE redrive.kind AS ENUM ('a')",
     ):
         query(database, "CREATE SCHEMA redrive")
-        query(database, made)
+        query(database, ddl)
         before = dump(postgres, database)
         with pytest.raises(NotALedger, match="not empty") as caught:
             opening.create(database, ENVIRONMENT)
         assert "nothing was changed" in str(caught.value.hint)
-        for act in (check, opening.pending):
+        for action in (assert_opens, opening.pending):
             with pytest.raises(NotALedger):
-                act(database)
+                action(database)
         assert dump(postgres, database) == before
         query(database, "DROP SCHEMA redrive CASCADE")
 
 
 @pytest.mark.promise("postgres-migrations")
 def test_a_schema_that_is_missing_is_not_made_by_opening_it(database: str) -> None:
-    for act in (check, opening.pending):
+    for action in (assert_opens, opening.pending):
         with pytest.raises(NotFound, match="does not exist") as caught:
-            act(database)
+            action(database)
         assert caught.value.hint == "create it with: redrive init"
     query(database, "CREATE SCHEMA redrive")
     with pytest.raises(LedgerVersion) as version:
-        check(database)
+        assert_opens(database)
     assert version.value.hint == "run: redrive init"
     assert opening.create(database, ENVIRONMENT) == list(ALL)
 
@@ -215,14 +215,14 @@ def test_another_environments_ledger_is_refused_untouched(
 ) -> None:
     opening.create(database, "prod")
     before = dump(postgres, database)
-    known(monkeypatch, *ALL, ADDING)
+    patch_migrations(monkeypatch, *ALL, ADDING)
     with pytest.raises(EnvironmentMismatch, match=r"'prod'.*'staging'"):
         opening.create(database, "staging")
     with pytest.raises(EnvironmentMismatch):
         opening.script(database, "staging")
-    known(monkeypatch, *ALL)
+    patch_migrations(monkeypatch, *ALL)
     with pytest.raises(EnvironmentMismatch, match=r"'prod'.*'staging'"):
-        check(database, "staging")
+        assert_opens(database, "staging")
     assert dump(postgres, database) == before
 
 
@@ -231,9 +231,9 @@ def test_a_user_that_may_not_create_is_told_what_to_grant(database: str, role: s
     name = role.partition("//")[2].partition("@")[0]
     with pytest.raises(LedgerReadOnly, match="create") as caught:
         opening.create(role, ENVIRONMENT)
-    grant, _, rest = str(caught.value.hint).partition(": ")[2].partition("; ")
+    grant, _, remaining_hint = str(caught.value.hint).partition(": ")[2].partition("; ")
     assert grant.startswith("GRANT CREATE ON DATABASE")
-    assert "redrive migrate --sql" in rest
+    assert "redrive migrate --sql" in remaining_hint
     query(database, "CREATE SCHEMA redrive")
     with pytest.raises(LedgerReadOnly) as caught:
         opening.create(role, ENVIRONMENT)
@@ -249,7 +249,7 @@ def test_a_user_that_does_not_own_the_schema_cannot_migrate_it(
 ) -> None:
     opening.create(database, ENVIRONMENT)
     name = role.partition("//")[2].partition("@")[0]
-    known(monkeypatch, *ALL, ADDING)
+    patch_migrations(monkeypatch, *ALL, ADDING)
     with pytest.raises(LedgerReadOnly, match="no access"):
         opening.create(role, ENVIRONMENT)
     query(database, f"GRANT USAGE, CREATE ON SCHEMA redrive TO {name}")
@@ -290,46 +290,46 @@ def test_a_server_that_is_too_old_is_refused(database: str, monkeypatch: pytest.
 
 
 @pytest.mark.promise("postgres-migrations")
-def test_a_step_is_added_to_a_ledger_with_rows_in_it(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_migration_preserves_existing_rows(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
     opening.create(database, ENVIRONMENT)
-    before = planted(database)
-    known(monkeypatch, *ALL, ADDING)
+    before = insert_identities(database)
+    patch_migrations(monkeypatch, *ALL, ADDING)
     with pytest.raises(LedgerVersion, match="this release needs") as caught:
-        check(database)
+        assert_opens(database)
     assert caught.value.hint == "run: redrive migrate"
     assert opening.create(database, ENVIRONMENT) == [ADDING]
-    check(database)
+    assert_opens(database)
     assert query(database, "SELECT * FROM redrive.identity ORDER BY seq") == before
     assert query(database, "SELECT motto, redrive.twice(70) FROM redrive.ledger") == [("100 %s; $1", 40)]
 
 
 @pytest.mark.promise("postgres-migrations")
-def test_a_step_that_fails_leaves_the_database_as_it_was(
+def test_failed_migration_leaves_the_database_unchanged(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     empty = dump(postgres, database)
-    known(monkeypatch, *ALL, FAILING)
+    patch_migrations(monkeypatch, *ALL, FAILING)
     with pytest.raises(LedgerError, match="division by zero"):
         opening.create(database, ENVIRONMENT)
     assert dump(postgres, database) == empty
-    known(monkeypatch, *ALL)
+    patch_migrations(monkeypatch, *ALL)
     opening.create(database, ENVIRONMENT)
     before = dump(postgres, database)
-    known(monkeypatch, *ALL, FAILING)
+    patch_migrations(monkeypatch, *ALL, FAILING)
     with pytest.raises(LedgerError, match="division by zero"):
         opening.create(database, ENVIRONMENT)
     assert dump(postgres, database) == before
 
 
 @pytest.mark.promise("postgres-migrations")
-def test_a_step_edited_after_it_was_applied_is_noticed(
+def test_migration_edited_after_it_was_applied_is_detected(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    known(monkeypatch, *ALL, ADDING)
+    patch_migrations(monkeypatch, *ALL, ADDING)
     opening.create(database, ENVIRONMENT)
     before = dump(postgres, database)
     edited = SchemaMigration(ADDING.version, ADDING.name, ADDING.text + "\n-- one more word\n")
-    known(monkeypatch, *ALL, edited, LATER)
+    patch_migrations(monkeypatch, *ALL, edited, LATER)
     with pytest.raises(LedgerCorrupt, match=rf"migration {ADDING.version} .* checksum"):
         opening.create(database, ENVIRONMENT)
     assert dump(postgres, database) == before
@@ -338,19 +338,19 @@ def test_a_step_edited_after_it_was_applied_is_noticed(
 @pytest.mark.promise("postgres-migrations", "postgres-limits")
 @pytest.mark.parametrize("table", ["ledger", "identity"])
 @pytest.mark.full_except("identity")
-def test_a_step_that_must_wait_for_a_lock_gives_up_and_says_whose_it_is(
+def test_blocked_migration_times_out_and_names_the_lock_holder(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch, table: str
 ) -> None:
     opening.create(database, ENVIRONMENT)
     before = dump(postgres, database)
     step = SchemaMigration(ADDING.version, "column", f"ALTER TABLE {{schema}}.{table} ADD COLUMN extra integer;\n")
-    known(monkeypatch, *ALL, step)
+    patch_migrations(monkeypatch, *ALL, step)
     monkeypatch.setattr(migrate, "LOCK_WAIT_S", 0.6)
-    with psycopg.connect(database, application_name="nightly-report") as other:
-        other.execute(f"SELECT count(*) FROM redrive.{table}".encode())
+    with psycopg.connect(database, application_name="nightly-report") as lock_holder:
+        lock_holder.execute(f"SELECT count(*) FROM redrive.{table}".encode())
         with pytest.raises(LedgerBusy, match=r" 0\.6 s") as caught:
             opening.create(database, ENVIRONMENT)
-        assert f"process {other.info.backend_pid} " in str(caught.value)
+        assert f"process {lock_holder.info.backend_pid} " in str(caught.value)
         assert "'nightly-report'" in str(caught.value)
         assert "nothing was changed" in str(caught.value.hint)
         # It has left the queue: what would have waited behind it is served at once.
@@ -362,102 +362,104 @@ def test_a_step_that_must_wait_for_a_lock_gives_up_and_says_whose_it_is(
 @pytest.mark.promise("postgres-migrations")
 def test_one_migration_waits_for_another(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
     opening.create(database, ENVIRONMENT)
-    known(monkeypatch, *ALL, ADDING)
+    patch_migrations(monkeypatch, *ALL, ADDING)
     parsed = PostgresUrl.parse(database)
     results: list[list[SchemaMigration]] = []
-    with closing(connect(parsed)) as other:
-        other.execute("BEGIN")
-        other.execute("SELECT pg_advisory_xact_lock(hashtextextended('redrive.migrate.redrive', 0))")
+    with closing(connect(parsed)) as lock_holder:
+        lock_holder.execute("BEGIN")
+        lock_holder.execute("SELECT pg_advisory_xact_lock(hashtextextended('redrive.migrate.redrive', 0))")
         monkeypatch.setattr(migrate, "TURN_WAIT_S", 0.1)
         with pytest.raises(LedgerBusy, match="another migration"):
             opening.create(database, ENVIRONMENT)
         monkeypatch.setattr(migrate, "TURN_WAIT_S", 30.0)
-        waiting = threading.Thread(target=lambda: results.append(opening.create(database, ENVIRONMENT)))
-        waiting.start()
+        migrator = threading.Thread(target=lambda: results.append(opening.create(database, ENVIRONMENT)))
+        migrator.start()
         for _ in range(2000):
             if query(database, "SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"):
                 break
         else:
             pytest.fail("it did not wait")
         assert opening.create(f"{database}?schema=another", ENVIRONMENT), "another schema's need not wait"
-        other.execute("COMMIT")
-        waiting.join(30)
+        lock_holder.execute("COMMIT")
+        migrator.join(30)
     assert results == [[ADDING]]
 
 
 # --- functions
 
 NEXT = "9.0.0"
-TOLD = "CREATE OR REPLACE FUNCTION {schema}.told() RETURNS text LANGUAGE sql AS $$ SELECT '%s' $$;\n"
+MARKER_FUNCTION = "CREATE OR REPLACE FUNCTION {schema}.told() RETURNS text LANGUAGE sql AS $$ SELECT '%s' $$;\n"
 
 
-def release(monkeypatch: pytest.MonkeyPatch, version: str, told: str) -> None:
+def patch_release(monkeypatch: pytest.MonkeyPatch, version: str, marker: str) -> None:
     """This is another release, with a function more, which tells whose it is."""
-    base, others = BOTH
+    base, other_functions = FUNCTION_SCRIPTS
     monkeypatch.setattr("redrive.__version__", version)
-    monkeypatch.setattr(install, "functions", lambda: (base, others + TOLD % told))
+    monkeypatch.setattr(install, "functions", lambda: (base, other_functions + MARKER_FUNCTION % marker))
 
 
 @pytest.mark.promise("postgres-functions")
-def test_a_changed_function_needs_no_step_and_comes_by_the_same_command(
+def test_migrate_updates_changed_functions_without_a_migration(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     opening.create(database, ENVIRONMENT)
-    for told, state in (("first", "failed"), ("second", "warning")):
-        release(monkeypatch, NEXT, told)
+    for marker, state in (("first", "failed"), ("second", "warning")):
+        patch_release(monkeypatch, NEXT, marker)
         if state == "failed":
             with pytest.raises(LedgerVersion, match=r"lacks functions.*: told") as caught:
-                check(database)
+                assert_opens(database)
             assert caught.value.hint == "run: redrive migrate"
         else:  # An earlier body will do for now.
-            check(database)
-        (found,) = [one for one in opening.look(database, ENVIRONMENT) if one.check == "functions"]
-        assert (found.state, found.advice) == (state, "run: redrive migrate")
+            assert_opens(database)
+        (finding,) = [
+            check_result for check_result in opening.look(database, ENVIRONMENT) if check_result.check == "functions"
+        ]
+        assert (finding.state, finding.advice) == (state, "run: redrive migrate")
         assert [step.label for step in opening.pending(database).todo] == ["functions"]
-        if told == "first":
+        if marker == "first":
             assert [step.label for step in opening.create(database, ENVIRONMENT)] == ["functions"]
         else:
             psql(postgres, database, opening.script(database, ENVIRONMENT))
-        assert query(database, "SELECT redrive.told()") == [(told,)]
+        assert query(database, "SELECT redrive.told()") == [(marker,)]
         assert opening.create(database, ENVIRONMENT) == []
         assert opening.script(database, ENVIRONMENT) == ""
-        check(database)
+        assert_opens(database)
 
 
 @pytest.mark.promise("postgres-functions")
 def test_an_older_release_leaves_a_newer_ones_functions_alone(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    release(monkeypatch, "8.0.0", "old")
+    patch_release(monkeypatch, "8.0.0", "old")
     opening.create(database, ENVIRONMENT)
-    release(monkeypatch, NEXT, "new")
+    patch_release(monkeypatch, NEXT, "new")
     opening.create(database, ENVIRONMENT)
     before = dump(postgres, database)
-    release(monkeypatch, "8.0.0", "old")
-    check(database)
+    patch_release(monkeypatch, "8.0.0", "old")
+    assert_opens(database)
     assert opening.pending(database) == ((), ())
     assert opening.script(database, ENVIRONMENT) == ""
     assert opening.create(database, ENVIRONMENT) == []
     assert dump(postgres, database) == before
     # Not even with a step that the newer release has left for the second phase.
-    known(monkeypatch, *ALL, SchemaMigration(ADDING.version, "held", "-- breaking\nSELECT 1;\n"))
+    patch_migrations(monkeypatch, *ALL, SchemaMigration(ADDING.version, "held", "-- breaking\nSELECT 1;\n"))
     assert len(opening.create(database, ENVIRONMENT, finish=True)) == 1
     assert query(database, "SELECT redrive.told()") == [("new",)]
 
 
 @pytest.mark.promise("postgres-functions")
-def test_functions_that_two_releases_share_are_the_newer_ones(
+def test_functions_shared_by_two_releases_belong_to_the_newer_release(
     database: str, role: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    release(monkeypatch, "8.0.0", "shared")
+    patch_release(monkeypatch, "8.0.0", "shared")
     opening.create(database, ENVIRONMENT)
-    release(monkeypatch, NEXT, "shared")
+    patch_release(monkeypatch, NEXT, "shared")
     name = role.partition("//")[2].partition("@")[0]
     query(database, f"GRANT USAGE ON SCHEMA redrive TO {name}")
     query(database, f"GRANT SELECT ON ALL TABLES IN SCHEMA redrive TO {name}")
     assert opening.create(role, ENVIRONMENT) == [], "nothing is to be done, so nobody is refused"
     assert opening.create(database, ENVIRONMENT) == []
-    release(monkeypatch, "8.0.1", "patched")
+    patch_release(monkeypatch, "8.0.1", "patched")
     assert opening.create(database, ENVIRONMENT) == []
     assert query(database, "SELECT redrive.told()") == [("shared",)]
 
@@ -465,78 +467,78 @@ def test_functions_that_two_releases_share_are_the_newer_ones(
 @pytest.mark.promise("postgres-functions")
 def test_every_function_can_be_made_with_its_body_checked(database: str) -> None:
     opening.create(database, ENVIRONMENT)
-    base, others = (text.replace("{schema}", "redrive") for text in install.functions())
-    query(database, base.replace("SET LOCAL check_function_bodies = off;", "") + others)
+    base, other_functions = (text.replace("{schema}", "redrive") for text in install.functions())
+    query(database, base.replace("SET LOCAL check_function_bodies = off;", "") + other_functions)
 
 
 # --- two phases
 
 
 @pytest.mark.promise("deploy-two-phases")
-def test_the_second_phase_waits_and_both_releases_work_meanwhile(
+def test_breaking_migration_waits_for_finish_and_both_releases_work(
     database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     opening.create(database, ENVIRONMENT)
-    known(monkeypatch, *ALL, ADDING, CONTRACT)
+    patch_migrations(monkeypatch, *ALL, ADDING, CONTRACT)
     assert opening.create(database, ENVIRONMENT) == [ADDING]
     assert opening.pending(database) == ((), (CONTRACT,))
     assert opening.create(database, ENVIRONMENT) == []
-    check(database)
-    known(monkeypatch, *ALL)
-    check(database)
+    assert_opens(database)
+    patch_migrations(monkeypatch, *ALL)
+    assert_opens(database)
     assert opening.create(database, ENVIRONMENT) == [], "the old release has nothing to add"
-    known(monkeypatch, *ALL, ADDING, CONTRACT)
+    patch_migrations(monkeypatch, *ALL, ADDING, CONTRACT)
     assert opening.create(database, ENVIRONMENT, finish=True) == [CONTRACT]
     assert query(database, "SELECT to_regproc('redrive.twice')") == [(None,)]
-    check(database)
+    assert_opens(database)
 
 
 @pytest.mark.promise("deploy-old-worker-leaves")
 def test_an_old_release_refuses_a_newer_breaking_schema_unchanged(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    known(monkeypatch, *ALL, ADDING, CONTRACT)
+    patch_migrations(monkeypatch, *ALL, ADDING, CONTRACT)
     assert opening.create(database, ENVIRONMENT) == [*ALL, ADDING, CONTRACT], "a new ledger gets both phases"
     before = dump(postgres, database)
-    known(monkeypatch, *ALL)
+    patch_migrations(monkeypatch, *ALL)
     step = CONTRACT.version
-    for act in (check, opening.pending, lambda url: opening.create(url, ENVIRONMENT)):
+    for action in (assert_opens, opening.pending, lambda url: opening.create(url, ENVIRONMENT)):
         with pytest.raises(LedgerVersion, match=f"schema {step}; migration {step}") as caught:
-            act(database)
+            action(database)
         assert "upgrade redrive" in str(caught.value.hint)
     assert dump(postgres, database) == before
 
 
 @pytest.mark.promise("deploy-old-worker-leaves")
-def test_a_running_release_notices_a_breaking_step_and_no_other(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_running_release_notices_only_breaking_migrations(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
     opening.create(database, ENVIRONMENT)
     parsed = PostgresUrl.parse(database)
     with closing(connect(parsed)) as conn:
         tx = PsycopgTx(conn, parsed.schema)
-        rules.check_running(tx, "here")
-        known(monkeypatch, *ALL, ADDING, CONTRACT)
+        ledger_migrate.check_running(tx, "here")
+        patch_migrations(monkeypatch, *ALL, ADDING, CONTRACT)
         opening.create(database, ENVIRONMENT)
-        known(monkeypatch, *ALL)
-        rules.check_running(tx, "here")
-        known(monkeypatch, *ALL, ADDING, CONTRACT)
+        patch_migrations(monkeypatch, *ALL)
+        ledger_migrate.check_running(tx, "here")
+        patch_migrations(monkeypatch, *ALL, ADDING, CONTRACT)
         opening.create(database, ENVIRONMENT, finish=True)
-        rules.check_running(tx, "here")
-        known(monkeypatch, *ALL)
+        ledger_migrate.check_running(tx, "here")
+        patch_migrations(monkeypatch, *ALL)
         with pytest.raises(LedgerVersion, match="not compatible"):
-            rules.check_running(tx, "here")
+            ledger_migrate.check_running(tx, "here")
 
 
 @pytest.mark.promise("deploy-two-phases")
 def test_the_second_phase_is_refused_while_older_workers_live(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    known(monkeypatch, *ALL, ADDING)
+    patch_migrations(monkeypatch, *ALL, ADDING)
     opening.create(database, ENVIRONMENT)
-    running(database, __version__)
-    running(database, "0.0.1", seen_ago_s=600)
-    running(database, "0.0.2", stopped=True)
-    known(monkeypatch, *ALL, ADDING, CONTRACT, LATER)
-    running(database, "0.0.9")
+    insert_worker(database, __version__)
+    insert_worker(database, "0.0.1", seen_ago_s=600)
+    insert_worker(database, "0.0.2", stopped=True)
+    patch_migrations(monkeypatch, *ALL, ADDING, CONTRACT, LATER)
+    insert_worker(database, "0.0.9")
     before = dump(postgres, database)
     with pytest.raises(Conflict, match=r"running: host-a \(pid 77, redrive 0\.0\.9\)\n"):
         opening.create(database, ENVIRONMENT, finish=True)
@@ -555,28 +557,28 @@ def test_the_second_phase_is_refused_while_older_workers_live(
 def test_the_printed_sql_does_what_the_command_does(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch, state: str
 ) -> None:
-    other = postgres.url(postgres.create_database())
-    for url in (database, other):
+    other_database = postgres.url(postgres.create_database())
+    for url in (database, other_database):
         if state == "an empty schema":
             query(url, "CREATE SCHEMA redrive")
         elif state == "the release before":
-            known(monkeypatch, *ALL)
+            patch_migrations(monkeypatch, *ALL)
             opening.create(url, ENVIRONMENT)
-    known(monkeypatch, *ALL, ADDING, CONTRACT)
+    patch_migrations(monkeypatch, *ALL, ADDING, CONTRACT)
     first = opening.script(database, ENVIRONMENT)
     assert first.startswith("-- Schema redrive of database")
     assert "{schema}" not in first
     psql(postgres, database, first)
-    opening.create(other, ENVIRONMENT)
-    assert dump(postgres, database) == dump(postgres, other)
+    opening.create(other_database, ENVIRONMENT)
+    assert dump(postgres, database) == dump(postgres, other_database)
     if state == "the release before":
         psql(postgres, database, opening.script(database, ENVIRONMENT, finish=True))
-        opening.create(other, ENVIRONMENT, finish=True)
-        assert dump(postgres, database) == dump(postgres, other)
+        opening.create(other_database, ENVIRONMENT, finish=True)
+        assert dump(postgres, database) == dump(postgres, other_database)
     assert opening.script(database, ENVIRONMENT, finish=True) == ""
     assert opening.pending(database) == ((), ())
-    check(database)
-    postgres.drop_database(other.rpartition("/")[2])
+    assert_opens(database)
+    postgres.drop_database(other_database.rpartition("/")[2])
 
 
 @pytest.mark.promise("postgres-migrations")

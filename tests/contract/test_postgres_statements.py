@@ -15,7 +15,7 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.contract.reads_support import START, Desk
+from tests.contract.reads_support import START, LedgerHarness
 
 from redrive.domain.delivery import Disposition
 from redrive.domain.units import DAY, HOUR, SECOND
@@ -30,27 +30,27 @@ from redrive.ledger.statements import StatementName, texts
 PREPARABLE = re.compile(r"(SELECT|INSERT|UPDATE|DELETE|WITH)\b")
 
 
-def read(name: str) -> str:
+def statement_text(name: str) -> str:
     return text_of(name, "redrive").dollar
 
 
 @pytest.fixture(scope="module")
-def empty(postgres: Any) -> Iterator[psycopg.Connection[Any]]:
+def empty_ledger(postgres: Any) -> Iterator[psycopg.Connection[Any]]:
     """A session at a new ledger."""
     name = postgres.create_database()
-    Desk(postgres.url(name, notify="off")).close()
+    LedgerHarness(postgres.url(name, notify="off")).close()
     with psycopg.connect(postgres.url(name), autocommit=True, prepare_threshold=None) as conn:
         yield conn
     postgres.drop_database(name)
 
 
 @pytest.mark.promise("postgres-statements")
-@pytest.mark.parametrize("name", [name for name in sorted(texts("postgres")) if PREPARABLE.match(read(name))])
-def test_every_statement_prepares_and_binds_plain_values(empty: psycopg.Connection[Any], name: str) -> None:
+@pytest.mark.parametrize("name", [name for name in sorted(texts("postgres")) if PREPARABLE.match(statement_text(name))])
+def test_every_statement_prepares_and_binds_plain_values(empty_ledger: psycopg.Connection[Any], name: str) -> None:
     """Each parameter is cast, so that any driver can bind plain integers, text and bytes."""
-    empty.execute("DEALLOCATE ALL")
-    empty.execute(f"PREPARE statement AS {read(name)}")
-    ((types,),) = empty.execute("SELECT parameter_types::text[] FROM pg_prepared_statements")
+    empty_ledger.execute("DEALLOCATE ALL")
+    empty_ledger.execute(f"PREPARE statement AS {statement_text(name)}")
+    ((types,),) = empty_ledger.execute("SELECT parameter_types::text[] FROM pg_prepared_statements")
     assert set(text_of(name, "redrive").order) == set(range(len(types)))
     assert set(types) <= {"bigint", "integer", "smallint", "text", "bytea", "boolean"}
 
@@ -94,7 +94,7 @@ SHAPES = ("new", "empty", "one", "backlog", "future", "finished", "grown", "empt
 MANY = 20_000
 
 
-def shaped(conn: psycopg.Connection[Any], shape: str) -> None:
+def fill_to_shape(conn: psycopg.Connection[Any], shape: str) -> None:
     def fill(first: int, last: int, due: int = START) -> None:
         conn.execute("SET session_replication_role = replica")
         for statement in FILL.split(";\n"):
@@ -122,10 +122,10 @@ def shaped(conn: psycopg.Connection[Any], shape: str) -> None:
 def shape(request: pytest.FixtureRequest, postgres: Any) -> Iterator[tuple[str, psycopg.Connection[Any]]]:
     """A session at a ledger whose statistics were taken in some state."""
     name = postgres.create_database()
-    Desk(postgres.url(name, notify="off")).close()
+    LedgerHarness(postgres.url(name, notify="off")).close()
     with psycopg.connect(postgres.url(name), autocommit=True) as conn:
         conn.execute("ALTER TABLE redrive.delivery_state SET (autovacuum_enabled = off)")
-        shaped(conn, request.param)
+        fill_to_shape(conn, request.param)
     # A session of its own: settings of the one that filled it are gone.
     with psycopg.connect(postgres.url(name), autocommit=True, cursor_factory=psycopg.RawCursor) as conn:
         yield request.param, conn
@@ -144,23 +144,23 @@ def explain(
     values: Any,
     *,
     generic: bool,
-    steadied: bool = True,
+    with_planner_settings: bool = True,
     options: str = "FORMAT JSON",
 ) -> list[dict[str, Any]]:
     """The nodes of a statement's plan, as the ledger's own reads have it planned, or its other transactions."""
     with conn.transaction(force_rollback=True):
-        conn.execute(read("session_settings"))
-        if steadied:
-            conn.execute(read("steady_plans"), ["off"])
+        conn.execute(statement_text("session_settings"))
+        if with_planner_settings:
+            conn.execute(statement_text("steady_plans"), ["off"])
         conn.execute(f"SET LOCAL plan_cache_mode = force_{'generic' if generic else 'custom'}_plan")
         conn.execute(f"PREPARE looked AS {text}")
         try:
-            given = ", ".join("NULL" if v is None else f"'{v}'" for v in values)
-            call = f"EXECUTE looked({given})" if given else "EXECUTE looked"
-            ((found,),) = conn.execute(f"EXPLAIN ({options}) {call}")
+            arguments = ", ".join("NULL" if v is None else f"'{v}'" for v in values)
+            call = f"EXECUTE looked({arguments})" if arguments else "EXECUTE looked"
+            ((plans,),) = conn.execute(f"EXPLAIN ({options}) {call}")
         finally:
             conn.execute("DEALLOCATE looked")
-    return list(nodes(found[0]["Plan"]))
+    return list(nodes(plans[0]["Plan"]))
 
 
 BIG = {"delivery", "delivery_state", "attempt", "identity", "event", "transition", "dead_letter"}
@@ -264,12 +264,12 @@ LIVE: dict[str, tuple[list[Any], set[str]]] = {
 """Statements on live work: the indexes that they walk, and no others, in the order that the index gives."""
 
 
-def walks(found: list[dict[str, Any]]) -> set[str]:
-    return {node["Index Name"] for node in found if "Index Name" in node}
+def indexes_used(plan_nodes: list[dict[str, Any]]) -> set[str]:
+    return {node["Index Name"] for node in plan_nodes if "Index Name" in node}
 
 
-def no_scan(found: list[dict[str, Any]], name: str) -> None:
-    for node in found:
+def assert_no_scan(plan_nodes: list[dict[str, Any]], name: str) -> None:
+    for node in plan_nodes:
         kind = node["Node Type"]
         if node.get("Relation Name") in BIG:
             assert "Seq Scan" not in kind, f"{name} scans {node['Relation Name']}"
@@ -285,10 +285,10 @@ def test_rows_are_found_by_key_whatever_the_statistics(
 ) -> None:
     state, conn = shape
     for name, values in KEYED.items():
-        found = explain(conn, read(name), values, generic=generic)
-        no_scan(found, name)
+        plan_nodes = explain(conn, statement_text(name), values, generic=generic)
+        assert_no_scan(plan_nodes, name)
         # Of indexes on nothing, or on one row, one is as good as another until the next plan is made.
-        partial = walks(found) & {ENDS, READY, HELD}
+        partial = indexes_used(plan_nodes) & {ENDS, READY, HELD}
         assert state in FEW or not partial, f"{name} looks through {partial}"
 
 
@@ -300,34 +300,43 @@ def test_live_work_is_found_by_its_indexes_whatever_the_statistics(
 ) -> None:
     state, conn = shape
     for name, (values, indexes) in LIVE.items():
-        found = explain(conn, read(name), values, generic=generic)
-        no_scan(found, name)
-        walked = walks(found)
+        plan_nodes = explain(conn, statement_text(name), values, generic=generic)
+        assert_no_scan(plan_nodes, name)
+        used_indexes = indexes_used(plan_nodes)
         if state in FEW:
-            walked, indexes = ({one for one in some if one.startswith("delivery_state")} for some in (walked, indexes))
-        assert walked == indexes, f"{name} walks {walked}"
-        sorted_ = [node for node in found if node["Node Type"] in ("Sort", "Incremental Sort")]
-        sorts = ("count_newest", "due_aside", "why_live", "why_live_tenant", "why_marked")  # those group what was read
-        assert name in sorts or not sorted_, f"{name} sorts"
-        for node in found:
+            used_indexes, indexes = (
+                {index for index in index_names if index.startswith("delivery_state")}
+                for index_names in (used_indexes, indexes)
+            )
+        assert used_indexes == indexes, f"{name} walks {used_indexes}"
+        sort_nodes = [node for node in plan_nodes if node["Node Type"] in ("Sort", "Incremental Sort")]
+        may_sort = (
+            "count_newest",
+            "due_aside",
+            "why_live",
+            "why_live_tenant",
+            "why_marked",
+        )  # those group what was read
+        assert name in may_sort or not sort_nodes, f"{name} sorts"
+        for node in plan_nodes:
             if node.get("Index Name") == ENDS and name not in ("count_live", "metrics_live", "why_live"):
                 assert "<=" in node.get("Index Cond", ""), f"{name} reads all live work"
 
 
 @pytest.mark.promise("postgres-plans")
 @pytest.mark.parametrize("shape", ["backlog"], indirect=True)
-def test_a_look_at_one_tenant_reads_few_of_others_whose_age_is_about_to_end(
+def test_tenant_query_reads_few_expiring_rows_of_other_tenants(
     shape: tuple[str, psycopg.Connection[Any]],
 ) -> None:
     _, conn = shape
     values = [1, None, START + DAY - SECOND, 100, "[7]"]
-    found = explain(conn, read("why_live_tenant"), values, generic=False, options="ANALYZE, FORMAT JSON")
-    read_of = {
+    plan_nodes = explain(conn, statement_text("why_live_tenant"), values, generic=False, options="ANALYZE, FORMAT JSON")
+    rows_by_index = {
         node["Index Name"]: (node["Actual Rows"] + node.get("Rows Removed by Filter", 0)) * node["Actual Loops"]
-        for node in found
+        for node in plan_nodes
         if node.get("Relation Name") == "delivery_state"
     }
-    assert read_of[ENDS] <= 100, read_of
+    assert rows_by_index[ENDS] <= 100, rows_by_index
 
 
 STEADY = {"count_live", "count_newest", "count_ready", "leases", "route_due", "route_name", "route_waiting"}
@@ -350,18 +359,22 @@ BITMAPS = {"outstanding", "reap_ages", "reap_leases"}
 
 @pytest.mark.promise("postgres-plans")
 @pytest.mark.full_except("grown")
-def test_what_workers_run_needs_no_settings_where_there_is_much(shape: tuple[str, psycopg.Connection[Any]]) -> None:
+def test_worker_statements_use_indexes_on_large_tables_without_planner_settings(
+    shape: tuple[str, psycopg.Connection[Any]],
+) -> None:
     """A table of a few rows is read at once; any bigger one by its indexes, on the values given."""
     state, conn = shape
     if state in FEW | {"new"}:
         return
     for name, values in KEYED.items():
         if not name.startswith("verify_") and name not in STEADY:
-            no_scan(explain(conn, read(name), values, generic=False, steadied=False), name)
+            assert_no_scan(
+                explain(conn, statement_text(name), values, generic=False, with_planner_settings=False), name
+            )
     for name in LIVE.keys() - STEADY:
-        found = explain(conn, read(name), LIVE[name][0], generic=False, steadied=False)
-        no_scan([node for node in found if name not in BITMAPS or "Bitmap" not in node["Node Type"]], name)
-        assert walks(found) == LIVE[name][1], f"{name} walks {walks(found)}"
+        plan_nodes = explain(conn, statement_text(name), LIVE[name][0], generic=False, with_planner_settings=False)
+        assert_no_scan([node for node in plan_nodes if name not in BITMAPS or "Bitmap" not in node["Node Type"]], name)
+        assert indexes_used(plan_nodes) == LIVE[name][1], f"{name} walks {indexes_used(plan_nodes)}"
 
 
 TENANT, DESTINATION, KEY = "delivery_by_tenant", "delivery_by_destination", "delivery_pkey"
@@ -381,21 +394,21 @@ SEARCHES: list[tuple[DeliveryFilter, str]] = [
 """Filters, and the index that leads to what they want."""
 
 
-def leader(found: list[dict[str, Any]]) -> str:
+def leading_index(plan_nodes: list[dict[str, Any]]) -> str:
     """The index that the outermost loop walks."""
-    node = found[0]
+    node = plan_nodes[0]
     while "Index Name" not in node:
         node = node["Plans"][0]
     return str(node["Index Name"])
 
 
-def explained(conn: psycopg.Connection[Any], make: Any) -> list[dict[str, Any]]:
+def explain_query(conn: psycopg.Connection[Any], build_statement: Any) -> list[dict[str, Any]]:
     with conn.transaction(force_rollback=True):
         tx = PsycopgTx(conn, "redrive")
         tx.rows(StatementName("steady_plans"), ("on",))
-        text, values = compiled(tx, make(tx))
-        ((found,),) = conn.execute(f"EXPLAIN (FORMAT JSON) {text}", values)
-    return list(nodes(found[0]["Plan"]))
+        text, values = compiled(tx, build_statement(tx))
+        ((plans,),) = conn.execute(f"EXPLAIN (FORMAT JSON) {text}", values)
+    return list(nodes(plans[0]["Plan"]))
 
 
 @pytest.mark.promise("postgres-plans")
@@ -406,10 +419,10 @@ def test_searches_start_from_their_index_whatever_the_statistics(
     _, conn = shape
     for filters, index in SEARCHES:
         for before in (None, 1000):
-            found = explained(conn, lambda tx, f=filters, b=before: delivery_statement(tx, f, b, 50))
-            no_scan(found, str(filters))
-            assert leader(found) == index, f"{filters}: {leader(found)}"
-            sorts = [node for node in found if node["Node Type"] in ("Sort", "Incremental Sort")]
+            plan_nodes = explain_query(conn, lambda tx, f=filters, b=before: delivery_statement(tx, f, b, 50))
+            assert_no_scan(plan_nodes, str(filters))
+            assert leading_index(plan_nodes) == index, f"{filters}: {leading_index(plan_nodes)}"
+            sorts = [node for node in plan_nodes if node["Node Type"] in ("Sort", "Incremental Sort")]
             assert index == ENDS or not sorts, f"{filters} sorts"
             # Sorted before anything is looked up for it.
             assert all(
@@ -423,18 +436,20 @@ def test_open_dead_letters_are_found_and_counted_by_their_indexes(
     shape: tuple[str, psycopg.Connection[Any]],
 ) -> None:
     _, conn = shape
-    tenant = explained(conn, lambda tx: dead_statement(tx, DeadLetterFilter(tenant="t1"), 1000, 50))
-    no_scan(tenant, "tenant")
-    assert leader(tenant) == "dead_letter_by_tenant"
+    tenant = explain_query(conn, lambda tx: dead_statement(tx, DeadLetterFilter(tenant="t1"), 1000, 50))
+    assert_no_scan(tenant, "tenant")
+    assert leading_index(tenant) == "dead_letter_by_tenant"
     for filters in (
         DeadLetterFilter(),
         DeadLetterFilter(since=1),
         DeadLetterFilter(destination="d1", cause="permanent", category="dns"),
     ):
         for make in (dead_statement, count_statement):
-            more: tuple[Any, ...] = (None, 50) if make is dead_statement else ()
-            no_scan(explained(conn, lambda tx, m=make, a=more, f=filters: m(tx, f, *a)), str(filters))
-    for node in explained(conn, lambda tx: count_statement(tx, DeadLetterFilter(), applied=True)):
+            extra_args: tuple[Any, ...] = (None, 50) if make is dead_statement else ()
+            assert_no_scan(
+                explain_query(conn, lambda tx, m=make, args=extra_args, f=filters: m(tx, f, *args)), str(filters)
+            )
+    for node in explain_query(conn, lambda tx: count_statement(tx, DeadLetterFilter(), applied=True)):
         if node.get("Relation Name") in ("attempt", "transition"):
             assert "seq" in node.get("Index Cond", ""), "what shows that a delivery took effect is read for all of them"
 
@@ -451,21 +466,21 @@ EXPLAIN = (
 
 
 @contextmanager
-def ran(conn: psycopg.Connection[Any]) -> Iterator[list[dict[str, Any]]]:
+def capture_plans(conn: psycopg.Connection[Any]) -> Iterator[list[dict[str, Any]]]:
     """The plan of every statement that is run meanwhile, inside functions too. Nothing that is done stays."""
-    seen: list[dict[str, Any]] = []
+    plans: list[dict[str, Any]] = []
 
     def notice(diagnostic: psycopg.errors.Diagnostic) -> None:
         _, _, plan = (diagnostic.message_primary or "").partition("plan:\n")
         if plan:
-            seen.append(json.loads(plan))
+            plans.append(json.loads(plan))
 
     conn.add_notice_handler(notice)
     try:
         with conn.transaction(force_rollback=True):
             for setting in EXPLAIN:
                 conn.execute(setting)
-            yield seen
+            yield plans
     finally:
         conn.remove_notice_handler(notice)
 
@@ -475,7 +490,7 @@ def ran(conn: psycopg.Connection[Any]) -> Iterator[list[dict[str, Any]]]:
 def test_plans_inside_the_functions_hold_whatever_the_statistics(shape: tuple[str, psycopg.Connection[Any]]) -> None:
     """Of every statement that a claim, a close and an extension run, as the server ran it."""
     state, conn = shape
-    with ran(conn) as seen:
+    with capture_plans(conn) as plans:
         conn.execute("SELECT set_config('redrive.now', $1, true)", [str(START + HOUR)])
         rows = conn.execute(
             "SELECT seq, fence, generation, attempt, started_at"
@@ -483,33 +498,33 @@ def test_plans_inside_the_functions_hold_whatever_the_statistics(shape: tuple[st
             " '{}', '{}', '{}', '{}', '{}') WHERE seq IS NOT NULL"
         ).fetchall()
         seqs, fences, generations, numbers, starts = ([row[n] for row in rows] for n in range(5))
-        none = [0] * len(seqs)
+        zeros = [0] * len(seqs)
         # The filled tables hold an attempt for each delivery already.
-        mark = len(seen)
+        mark = len(plans)
         conn.execute("SET LOCAL session_replication_role = replica")
         conn.execute("DELETE FROM redrive.attempt WHERE seq = ANY ($1::bigint[])", [seqs])
         conn.execute("SET LOCAL session_replication_role = origin")
-        del seen[mark:]
+        del plans[mark:]
         conn.execute("SELECT redrive.extend_2(1, $1::bigint[], $2::bigint[], 30000000)", [seqs, fences])
         conn.execute(
             "SELECT redrive.close_1(1, $1::bigint[], $2::bigint[], $3::int[], $4::int[], $5::bigint[], $6::int[],"
             " $7::bigint[], 'delivered', 'ok', NULL, 0, 2)",
-            [seqs, fences, generations, numbers, starts, none, none],
+            [seqs, fences, generations, numbers, starts, zeros, zeros],
         )
         conn.execute(
             "SELECT * FROM redrive.reserve_2(1, '{7}', 3, 0, 0, 30000000, 0, true, false, '{}', '{}', '{}', '{}',"
             " '{}', '{}', '{}', '{}', '{}')"
         )
-    found = [list(nodes(plan["Plan"])) for plan in seen]
-    touching = [plan for plan in found if any(node.get("Relation Name") in BIG for node in plan)]
-    assert touching, "nothing was looked at"
+    plan_node_lists = [list(nodes(plan["Plan"])) for plan in plans]
+    big_table_plans = [plan for plan in plan_node_lists if any(node.get("Relation Name") in BIG for node in plan)]
+    assert big_table_plans, "nothing was looked at"
     # An extension locks rows too, by their keys; a claim takes so many and no more.
-    claims = [plan for plan in touching if {"LockRows", "Limit"} <= {node["Node Type"] for node in plan}]
+    claims = [plan for plan in big_table_plans if {"LockRows", "Limit"} <= {node["Node Type"] for node in plan}]
     assert claims or state in ("new", "empty"), "no claim was looked at"
-    for plan in touching:
-        no_scan(plan, state)
+    for plan in big_table_plans:
+        assert_no_scan(plan, state)
     for plan in claims:
-        assert walks(plan) <= {FAIR, ASLEEP}, f"a claim walks {walks(plan)}"
+        assert indexes_used(plan) <= {FAIR, ASLEEP}, f"a claim walks {indexes_used(plan)}"
         assert not [node for node in plan if "Sort" in node["Node Type"]], "a claim sorts"
 
 
@@ -518,27 +533,27 @@ ONE_FLOW = "SELECT count(seq) FROM redrive.reserve_2(1, '{6}', 5, 0, 0, 30000000
 
 def add_to_one_flow(conn: psycopg.Connection[Any], first: int, last: int) -> None:
     fill = FILL.replace("7 + n %% 3, n %% 35", "6, 1")
-    with psycopg.connect(conn.info.dsn, autocommit=True) as other:
+    with psycopg.connect(conn.info.dsn, autocommit=True) as other_conn:
         for statement in fill.split(";\n"):
-            other.execute(statement, {"first": first, "last": last, "due": START})
+            other_conn.execute(statement, {"first": first, "last": last, "due": START})
 
 
-def rows_read(seen: list[dict[str, Any]]) -> int:
-    scans = [node for plan in seen for node in nodes(plan["Plan"]) if node.get("Relation Name") in BIG]
+def rows_read(plans: list[dict[str, Any]]) -> int:
+    scans = [node for plan in plans for node in nodes(plan["Plan"]) if node.get("Relation Name") in BIG]
     return sum((node["Actual Rows"] + node.get("Rows Removed by Filter", 0)) * node["Actual Loops"] for node in scans)
 
 
 def claim_from_one_flow(conn: psycopg.Connection[Any]) -> list[dict[str, Any]]:
-    with ran(conn) as seen:
+    with capture_plans(conn) as plans:
         conn.execute("SET LOCAL auto_explain.log_analyze = on")
         conn.execute("SELECT set_config('redrive.now', $1, true)", [str(START + HOUR)])
         assert conn.execute(ONE_FLOW).fetchall() == [(5,)]
-    return seen
+    return plans
 
 
 @pytest.mark.promise("postgres-plans")
 def test_plans_cached_on_a_small_ledger_are_replaced_when_it_grows(database: str) -> None:
-    Desk(f"{database}?notify=off").close()
+    LedgerHarness(f"{database}?notify=off").close()
     with psycopg.connect(database, autocommit=True, cursor_factory=psycopg.RawCursor) as conn:
         conn.execute("ALTER TABLE redrive.delivery_state SET (autovacuum_enabled = off)")
         add_to_one_flow(conn, 1, 1)
@@ -547,41 +562,41 @@ def test_plans_cached_on_a_small_ledger_are_replaced_when_it_grows(database: str
         conn.execute("SELECT set_config('redrive.now', $1, false)", [str(START + HOUR)])
         assert conn.execute(ONE_FLOW).fetchall() == [(5,)]
         add_to_one_flow(conn, 6, 5000)
-        seen = claim_from_one_flow(conn)
-    assert 5 <= rows_read(seen) < 50
-    assert len(seen) < 10, "one flow needs no round robin"
+        plans = claim_from_one_flow(conn)
+    assert 5 <= rows_read(plans) < 50
+    assert len(plans) < 10, "one flow needs no round robin"
 
 
 @pytest.mark.full_except("grown")
-def test_what_a_ceiling_counts_is_read_from_the_indexes_of_what_waits(
+def test_queue_depth_count_uses_the_waiting_indexes(
     shape: tuple[str, psycopg.Connection[Any]],
 ) -> None:
     state, conn = shape
-    with ran(conn) as seen:
+    with capture_plans(conn) as plans:
         for shares, flows in (("NULL", "NULL"), ("'{0,5}'", "NULL"), ("'{0}'", "'{3,4}'")):
             for routes in ("NULL", "'{7,8}'"):
                 conn.execute(f"SELECT redrive.waiting_1({routes}, {shares}, {flows}, 100)")
-    touching = [plan for plan in (list(nodes(plan["Plan"])) for plan in seen) if walks(plan)]
-    assert len(touching) >= 9, "three looks for routes, and six counts"
-    for plan in touching:
-        no_scan(plan, state)
-        assert walks(plan) <= {FAIR, "delivery_state_aside"}, f"a count walks {walks(plan)}"
+    index_plans = [plan for plan in (list(nodes(plan["Plan"])) for plan in plans) if indexes_used(plan)]
+    assert len(index_plans) >= 9, "three looks for routes, and six counts"
+    for plan in index_plans:
+        assert_no_scan(plan, state)
+        assert indexes_used(plan) <= {FAIR, "delivery_state_aside"}, f"a count walks {indexes_used(plan)}"
         assert not [node for node in plan if "Sort" in node["Node Type"]], "a count sorts"
 
 
 @pytest.mark.promise("postgres-plans")
 @pytest.mark.full_except("grown")
-def test_an_idle_workers_look_reads_the_first_entries_of_two_indexes(
+def test_idle_poll_reads_only_the_first_entries_of_two_indexes(
     shape: tuple[str, psycopg.Connection[Any]],
 ) -> None:
     state, conn = shape
-    with ran(conn) as seen:
+    with capture_plans(conn) as plans:
         for _ in range(7):  # the last with plans for any values
             conn.execute("SELECT * FROM redrive.look_1('{7,8}', -1)")
-    touching = [plan for plan in (list(nodes(plan["Plan"])) for plan in seen) if walks(plan)]
-    assert len(touching) == 14
-    for plan in touching:
-        no_scan(plan, state)
-        assert walks(plan) in ({READY}, {ENDS})
+    index_plans = [plan for plan in (list(nodes(plan["Plan"])) for plan in plans) if indexes_used(plan)]
+    assert len(index_plans) == 14
+    for plan in index_plans:
+        assert_no_scan(plan, state)
+        assert indexes_used(plan) in ({READY}, {ENDS})
         assert "Limit" in {node["Node Type"] for node in plan}
         assert not [node for node in plan if "Sort" in node["Node Type"]], "a look sorts"

@@ -26,9 +26,9 @@ from tests.contract.reads_support import (
     START,
     UNSURE,
     Churn,
-    Desk,
+    LedgerHarness,
+    ledger_location,
     opened,
-    place,
 )
 from tests.wording import mentions
 
@@ -38,8 +38,7 @@ from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.units import HOUR, SECOND
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.integrity.verify import repair_clock
-from redrive.ledger.queries import builder as lookup
-from redrive.ledger.queries import search, timeline
+from redrive.ledger.queries import builder, search, timeline
 from redrive.ledger.queries.schema import compiled
 from redrive.ledger.queries.search import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import (
@@ -60,50 +59,58 @@ T0 = "2027-01-15T08:00:00.000000Z"
 
 
 @pytest.fixture(params=LEDGERS)
-def desk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Desk]:
-    with opened(place(request, tmp_path)) as made:
-        yield made
+def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHarness]:
+    with opened(ledger_location(request, tmp_path)) as ledger_harness:
+        yield ledger_harness
 
 
 @pytest.fixture(scope="module", params=LEDGERS)
-def shelf(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
+def shared_deliveries(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[LedgerHarness]:
     """As ``mixed``, for tests that only look."""
-    with opened(place(request, tmp_path_factory.mktemp("shelf"))) as made:
-        yield fill(made)
+    with opened(ledger_location(request, tmp_path_factory.mktemp("shelf"))) as ledger_harness:
+        yield create_deliveries(ledger_harness)
 
 
 @pytest.fixture(scope="module", params=LEDGERS)
-def yard(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
+def shared_dead_letters(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[LedgerHarness]:
     """As ``graves``, for tests that only look."""
-    with opened(place(request, tmp_path_factory.mktemp("yard"))) as made:
-        yield bury(made)
+    with opened(ledger_location(request, tmp_path_factory.mktemp("yard"))) as ledger_harness:
+        yield create_dead_letters(ledger_harness)
 
 
-only_sqlite = pytest.mark.parametrize("desk", ["sqlite"], indirect=True)
+only_sqlite = pytest.mark.parametrize("harness", ["sqlite"], indirect=True)
 
 
-def entries(desk: Desk, seq: int) -> list[TimelineEntry]:
-    return desk.ledger.read_sync(lambda tx: timeline.timeline(tx, seq))
+def entries(harness: LedgerHarness, seq: int) -> list[TimelineEntry]:
+    return harness.ledger.read_sync(lambda tx: timeline.timeline(tx, seq))
 
 
-def kinds(desk: Desk, seq: int) -> list[str]:
-    return [entry.kind for entry in entries(desk, seq)]
+def kinds(harness: LedgerHarness, seq: int) -> list[str]:
+    return [entry.kind for entry in entries(harness, seq)]
 
 
-def deliveries(desk: Desk, **filters: Any) -> list[DeliveryView]:
-    return desk.ledger.read_sync(lambda tx: search.search_deliveries(tx, DeliveryFilter(**filters), limit=1000)).items
+def deliveries(harness: LedgerHarness, **filters: Any) -> list[DeliveryView]:
+    return harness.ledger.read_sync(
+        lambda tx: search.search_deliveries(tx, DeliveryFilter(**filters), limit=1000)
+    ).items
 
 
-def keys(desk: Desk, **filters: Any) -> list[str]:
-    return [item.key for item in deliveries(desk, **filters)]
+def keys(harness: LedgerHarness, **filters: Any) -> list[str]:
+    return [item.key for item in deliveries(harness, **filters)]
 
 
-def dead(desk: Desk, **filters: Any) -> list[DeadLetterView]:
-    return desk.ledger.read_sync(lambda tx: search.search_dead(tx, DeadLetterFilter(**filters), limit=1000)).items
+def find_dead_letters(harness: LedgerHarness, **filters: Any) -> list[DeadLetterView]:
+    return harness.ledger.read_sync(lambda tx: search.search_dead(tx, DeadLetterFilter(**filters), limit=1000)).items
 
 
-def look(desk: Desk, **more: Any) -> StatusView:
-    return desk.ledger.read_sync(lambda tx: status.status(tx, desk.now, host_now=more.pop("host_now", desk.now)))
+def get_status(harness: LedgerHarness, **options: Any) -> StatusView:
+    return harness.ledger.read_sync(
+        lambda tx: status.status(tx, harness.now, host_now=options.pop("host_now", harness.now))
+    )
 
 
 # --- records -----------------------------------------------------------------------------------------
@@ -143,7 +150,7 @@ def test_times_are_iso_8601_with_microseconds(us: int, text: str) -> None:
         (-2_000_000, "-2 s"),
     ],
 )
-def test_lengths_of_time_read_well(us: int, text: str) -> None:
+def test_durations_are_formatted_readably(us: int, text: str) -> None:
     assert span(us) == text
 
 
@@ -159,33 +166,33 @@ def walk(value: Any) -> Iterator[Any]:
 
 
 @pytest.mark.full_except("sqlite")
-def test_every_record_prints_as_exact_json_without_a_payload(desk: Desk) -> None:
-    churn = Churn(desk, 3)
+def test_every_record_prints_as_exact_json_without_a_payload(harness: LedgerHarness) -> None:
+    churn = Churn(harness, 3)
     for _ in range(300):
         churn.step()
-    secret = desk.enqueue("secret", b'"PAYLOAD"').seq
-    desk.kill([REFUSED])
+    secret = harness.enqueue("secret", b'"PAYLOAD"').seq
+    harness.kill([REFUSED])
 
-    def everything(tx: Any) -> list[Any]:
+    def read_all(tx: Any) -> list[Any]:
         seqs = sorted({*churn.seqs, secret})
-        found: list[Any] = [status.status(tx, desk.now)]
-        found += search.search_deliveries(tx, DeliveryFilter(), limit=1000).items
-        found += search.search_dead(tx, DeadLetterFilter(state=None), limit=1000).items
-        found += search.count_dead(tx, DeadLetterFilter(state=None))
+        records: list[Any] = [status.status(tx, harness.now)]
+        records += search.search_deliveries(tx, DeliveryFilter(), limit=1000).items
+        records += search.search_dead(tx, DeadLetterFilter(state=None), limit=1000).items
+        records += search.count_dead(tx, DeadLetterFilter(state=None))
         for seq in seqs:
-            found += [timeline.show(tx, seq), *timeline.attempts(tx, seq), *timeline.timeline(tx, seq)]
-        return found
+            records += [timeline.show(tx, seq), *timeline.attempts(tx, seq), *timeline.timeline(tx, seq)]
+        return records
 
-    found = desk.ledger.read_sync(everything)
-    assert len({type(item) for item in found}) == 6
-    for item in found:
-        shown = json.loads(json.dumps(item.as_dict()))
-        assert set(shown) == {f.name for f in fields(item)}
-        for name, value in shown.items():
+    records = harness.ledger.read_sync(read_all)
+    assert len({type(item) for item in records}) == 6
+    for item in records:
+        printed_record = json.loads(json.dumps(item.as_dict()))
+        assert set(printed_record) == {f.name for f in fields(item)}
+        for name, value in printed_record.items():
             if (name == "at" or name.endswith("_at")) and value is not None:
                 assert value.endswith("Z"), name
                 assert len(value) == 27
-        for value in walk(shown):
+        for value in walk(printed_record):
             assert not isinstance(value, int) or abs(value) <= 2**53
             assert "PAYLOAD" not in str(value)
 
@@ -194,13 +201,13 @@ def test_every_record_prints_as_exact_json_without_a_payload(desk: Desk) -> None
 
 
 @pytest.mark.promise("identity-printed", "job-scope")
-def test_a_delivery_is_found_by_its_printed_id(desk: Desk) -> None:
-    made = desk.enqueue("a", scope="shop 1", priority=1, delay_us=5 * SECOND)
-    text = to_text("dlv", made.delivery_id)
+def test_a_delivery_is_found_by_its_printed_id(harness: LedgerHarness) -> None:
+    job = harness.enqueue("a", scope="shop 1", priority=1, delay_us=5 * SECOND)
+    text = to_text("dlv", job.delivery_id)
     for spelled in (text, text.upper(), f" {text}\n"):
-        assert desk.ledger.read_sync(lambda tx, s=spelled: timeline.find(tx, s)) == made.seq
-    shown = desk.ledger.read_sync(lambda tx: timeline.show(tx, made.seq)).as_dict()
-    assert shown == {
+        assert harness.ledger.read_sync(lambda tx, s=spelled: timeline.find(tx, s)) == job.seq
+    view = harness.ledger.read_sync(lambda tx: timeline.show(tx, job.seq)).as_dict()
+    assert view == {
         "id": text,
         "handler": "job",
         "tenant": "acme",
@@ -241,26 +248,26 @@ def test_a_delivery_is_found_by_its_printed_id(desk: Desk) -> None:
     }
 
 
-def test_an_id_that_is_not_there_says_so_and_helps(desk: Desk) -> None:
+def test_unknown_or_malformed_id_raises_a_helpful_error(harness: LedgerHarness) -> None:
     missing = to_text("dlv", bytes(16))
     with pytest.raises(NotFound, match=missing) as caught:
-        desk.ledger.read_sync(lambda tx: timeline.find(tx, missing))
+        harness.ledger.read_sync(lambda tx: timeline.find(tx, missing))
     assert caught.value.hint
     for text in ("", "dlv_", "evt_" + "0" * 26, "42", "dlv_" + "z" * 26, "dlv_" + "u" * 26):
         with pytest.raises(InvalidInput):
-            desk.ledger.read_sync(lambda tx, t=text: timeline.find(tx, t))
+            harness.ledger.read_sync(lambda tx, t=text: timeline.find(tx, t))
     for read in (timeline.show, timeline.timeline):
         with pytest.raises(NotFound):
-            desk.ledger.read_sync(lambda tx, r=read: r(tx, 7))
+            harness.ledger.read_sync(lambda tx, r=read: r(tx, 7))
 
 
 @pytest.mark.promise("receiver-duplicate")
-def test_attempts_say_what_they_showed_in_words(desk: Desk) -> None:
-    (seq,) = desk.publish("e1", ["dst_1"])
-    asked = replace(BUSY, status=429, category=Category.HTTP_429, retry_after_us=7 * SECOND, excerpt="slow down")
-    desk.attempt(asked)
-    desk.attempt(replace(OK, flags=Flag.RECEIVER_DUPLICATE | Flag.RESPONSE_TRUNCATED))
-    first, second = desk.ledger.read_sync(lambda tx: timeline.attempts(tx, seq))
+def test_attempt_records_show_outcome_details(harness: LedgerHarness) -> None:
+    (seq,) = harness.publish("e1", ["dst_1"])
+    throttled = replace(BUSY, status=429, category=Category.HTTP_429, retry_after_us=7 * SECOND, excerpt="slow down")
+    harness.attempt(throttled)
+    harness.attempt(replace(OK, flags=Flag.RECEIVER_DUPLICATE | Flag.RESPONSE_TRUNCATED))
+    first, second = harness.ledger.read_sync(lambda tx: timeline.attempts(tx, seq))
     assert first.as_dict() == {
         "id": first.id,
         "number": 1,
@@ -291,16 +298,16 @@ def test_attempts_say_what_they_showed_in_words(desk: Desk) -> None:
 
 
 @pytest.mark.promise("ledger-every-decision", "timeline-complete", "contract-on-postgresql")
-def test_a_timeline_tells_the_whole_story_in_order(desk: Desk) -> None:
-    (seq,) = desk.publish("e1", ["dst_1"])
-    desk.attempt(replace(BUSY, status=500, retry_after_us=2 * SECOND))
-    desk.attempt(UNSURE)
-    desk.attempt(BUSY)
-    desk.pass_time(SECOND)
-    desk.redrive(seq)
-    desk.attempt(replace(OK, flags=Flag.RECEIVER_DUPLICATE))
-    told = [(entry.kind, entry.text) for entry in entries(desk, seq)]
-    assert told == [
+def test_timeline_lists_the_full_history_in_order(harness: LedgerHarness) -> None:
+    (seq,) = harness.publish("e1", ["dst_1"])
+    harness.attempt(replace(BUSY, status=500, retry_after_us=2 * SECOND))
+    harness.attempt(UNSURE)
+    harness.attempt(BUSY)
+    harness.pass_time(SECOND)
+    harness.redrive(seq)
+    harness.attempt(replace(OK, flags=Flag.RECEIVER_DUPLICATE))
+    descriptions = [(entry.kind, entry.text) for entry in entries(harness, seq)]
+    assert descriptions == [
         ("accepted", "accepted for event order.paid: up to 3 attempts until 2027-01-15T09:00:00.000000Z"),
         ("reserved", "attempt 1 of 3 started by w1"),
         ("attempt", "attempt 1 of 3 ended retryable: http_5xx, 500, after 12.5 ms"),
@@ -321,13 +328,13 @@ def test_a_timeline_tells_the_whole_story_in_order(desk: Desk) -> None:
         ("reserved", "attempt 1 of 2 started by w1"),
         ("attempt", "attempt 1 of 2 ended delivered: ok, 200, after 12.5 ms (receiver reported duplicate)"),
     ]
-    found = entries(desk, seq)
-    assert [entry.at for entry in found] == sorted(entry.at for entry in found)
-    assert [entry.facts["generation"] for entry in found] == [0] * 10 + [1] * 3
-    assert found[3].as_dict() == {
+    timeline_entries = entries(harness, seq)
+    assert [entry.at for entry in timeline_entries] == sorted(entry.at for entry in timeline_entries)
+    assert [entry.facts["generation"] for entry in timeline_entries] == [0] * 10 + [1] * 3
+    assert timeline_entries[3].as_dict() == {
         "at": iso(START + 10_000),
         "kind": "retry",
-        "text": told[3][1],
+        "text": descriptions[3][1],
         "facts": {
             "generation": 0,
             "fence": 1,
@@ -337,94 +344,94 @@ def test_a_timeline_tells_the_whole_story_in_order(desk: Desk) -> None:
             "retry_after_us": 2 * SECOND,
         },
     }
-    assert found[9].facts["state"] == "redriven"
-    assert found[10].facts["replay_id"].startswith("gen_")
-    assert found[10].facts["parent"] == 0
+    assert timeline_entries[9].facts["state"] == "redriven"
+    assert timeline_entries[10].facts["replay_id"].startswith("gen_")
+    assert timeline_entries[10].facts["parent"] == 0
 
 
 @pytest.mark.promise("timeline-complete")
-def test_an_open_reservation_is_on_the_timeline(desk: Desk) -> None:
-    seq = desk.enqueue("a", delay_us=SECOND).seq
-    assert entries(desk, seq)[0].text.endswith(f", due {iso(START + SECOND)}")
-    desk.pass_time(SECOND)
-    desk.reserve()
-    last = entries(desk, seq)[-1]
+def test_an_open_reservation_is_on_the_timeline(harness: LedgerHarness) -> None:
+    seq = harness.enqueue("a", delay_us=SECOND).seq
+    assert entries(harness, seq)[0].text.endswith(f", due {iso(START + SECOND)}")
+    harness.pass_time(SECOND)
+    harness.reserve()
+    last = entries(harness, seq)[-1]
     assert last.kind == "leased"
     assert re.fullmatch(r"attempt 1 of 3 .* w1, .* 2027-01-15T08:00:31.000000Z", last.text)
     assert last.facts["worker"] == "w1"
-    shown = desk.ledger.read_sync(lambda tx: timeline.show(tx, seq))
-    assert (shown.worker, shown.started_at) == ("w1", desk.now)
+    view = harness.ledger.read_sync(lambda tx: timeline.show(tx, seq))
+    assert (view.worker, view.started_at) == ("w1", harness.now)
 
 
 @pytest.mark.promise("ledger-duplicates-listed", "timeline-complete")
-def test_repeats_are_listed_up_to_a_bound_then_counted(desk: Desk) -> None:
-    seq = desk.enqueue("a").seq
+def test_repeats_are_listed_up_to_a_bound_then_counted(harness: LedgerHarness) -> None:
+    seq = harness.enqueue("a").seq
     for n in range(REPEATS_LISTED):
-        desk.pass_time(1)
-        desk.enqueue("a", b"[]" if n == 1 else b"{}")
-    assert kinds(desk, seq) == ["accepted", "duplicate", "conflict", *["duplicate"] * 6]
-    assert "library, tests" in entries(desk, seq)[1].text
+        harness.pass_time(1)
+        harness.enqueue("a", b"[]" if n == 1 else b"{}")
+    assert kinds(harness, seq) == ["accepted", "duplicate", "conflict", *["duplicate"] * 6]
+    assert "library, tests" in entries(harness, seq)[1].text
     for body in (b"{}", b"{}", b"[]"):
-        desk.enqueue("a", body)
-    last = entries(desk, seq)[-1]
+        harness.enqueue("a", body)
+    last = entries(harness, seq)[-1]
     assert last.kind == "repeats"
     assert mentions(last.text, "3 more", "2", "same payload", "1 conflicts")
     assert last.facts == {"generation": 0, "duplicates": 2, "conflicts": 1}
 
 
 @pytest.mark.promise("ledger-deferrals-coalesced", "timeline-complete")
-def test_deferrals_are_told_once_with_their_count(desk: Desk) -> None:
-    seq = desk.enqueue("a").seq
-    desk.kill([OWN_FAULT, OWN_FAULT, OWN_FAULT, SHUTDOWN, OWN_FAULT, BUSY, SHUTDOWN, SHUTDOWN])
-    told = [
+def test_consecutive_deferrals_are_one_timeline_entry_with_a_count(harness: LedgerHarness) -> None:
+    seq = harness.enqueue("a").seq
+    harness.kill([OWN_FAULT, OWN_FAULT, OWN_FAULT, SHUTDOWN, OWN_FAULT, BUSY, SHUTDOWN, SHUTDOWN])
+    deferrals = [
         (entry.kind, entry.text.partition(": ")[2], entry.facts["count"])
-        for entry in entries(desk, seq)
+        for entry in entries(harness, seq)
         if "count" in entry.facts
     ]
-    assert told == [
+    assert deferrals == [
         ("deferred", "own_fault (3 times)", 3),
         ("interrupted", "shutdown", 1),
         ("deferred", "own_fault", 1),
         ("interrupted", "shutdown (2 times)", 2),
     ]
-    desk.pass_time(5 * SECOND)
-    desk.reserve()
-    assert entries(desk, seq)[-2].facts["count"] == 2, "the open reservation is not a deferral"
+    harness.pass_time(5 * SECOND)
+    harness.reserve()
+    assert entries(harness, seq)[-2].facts["count"] == 2, "the open reservation is not a deferral"
 
 
 @pytest.mark.promise("timeline-complete")
-def test_holds_cancellations_and_late_reports_are_told(desk: Desk) -> None:
-    (held,) = desk.publish("e1", ["dst_1"])
-    desk.hold("dst_1", True)
-    desk.pass_time(SECOND)
-    desk.hold("dst_1", False)
-    desk.cancel(held)
-    told = [entry.text for entry in entries(desk, held)][1:]
-    assert told == ["held by ada: maintenance", "released by ada: maintenance", "cancelled by ada: not needed"]
-    asked = desk.enqueue("asked").seq
-    (lease,) = desk.reserve()
-    desk.cancel(asked)
-    desk.end(lease, BUSY)
-    assert kinds(desk, asked) == ["accepted", "reserved", "cancel_requested", "attempt", "cancelled"]
-    late = desk.enqueue("late").seq
-    (lease,) = desk.reserve(lease_us=SECOND)
-    desk.pass_time(2 * SECOND)
-    desk.reap()
-    assert entries(desk, late)[2].text.startswith("attempt 1 of 3 ended unknown: worker_lost")
-    desk.end(lease, OK)
-    assert entries(desk, late)[-1].text.endswith("accepted: delivered (ok)")
-    desk.end(lease, UNSURE)
-    desk.end(lease, REFUSED)
-    assert entries(desk, late)[-1].text.endswith("evidence: permanent (http_4xx)")
-    tardy = desk.enqueue("tardy").seq
-    (lease,) = desk.reserve(lease_us=SECOND)
-    desk.pass_time(2 * SECOND)
-    desk.end(lease, OK)
-    assert entries(desk, tardy)[-1].text.endswith("(after its lease had expired)")
-    aged = desk.enqueue("aged").seq
-    desk.pass_time(HOUR)
-    desk.reap()
-    _, expiry, dead_letter = entries(desk, aged)
+def test_timeline_shows_holds_cancellations_and_late_reports(harness: LedgerHarness) -> None:
+    (held,) = harness.publish("e1", ["dst_1"])
+    harness.hold("dst_1", True)
+    harness.pass_time(SECOND)
+    harness.hold("dst_1", False)
+    harness.cancel(held)
+    texts = [entry.text for entry in entries(harness, held)][1:]
+    assert texts == ["held by ada: maintenance", "released by ada: maintenance", "cancelled by ada: not needed"]
+    cancel_requested = harness.enqueue("asked").seq
+    (lease,) = harness.reserve()
+    harness.cancel(cancel_requested)
+    harness.end(lease, BUSY)
+    assert kinds(harness, cancel_requested) == ["accepted", "reserved", "cancel_requested", "attempt", "cancelled"]
+    late = harness.enqueue("late").seq
+    (lease,) = harness.reserve(lease_us=SECOND)
+    harness.pass_time(2 * SECOND)
+    harness.reap()
+    assert entries(harness, late)[2].text.startswith("attempt 1 of 3 ended unknown: worker_lost")
+    harness.end(lease, OK)
+    assert entries(harness, late)[-1].text.endswith("accepted: delivered (ok)")
+    harness.end(lease, UNSURE)
+    harness.end(lease, REFUSED)
+    assert entries(harness, late)[-1].text.endswith("evidence: permanent (http_4xx)")
+    expired_unreaped = harness.enqueue("tardy").seq
+    (lease,) = harness.reserve(lease_us=SECOND)
+    harness.pass_time(2 * SECOND)
+    harness.end(lease, OK)
+    assert entries(harness, expired_unreaped)[-1].text.endswith("(after its lease had expired)")
+    aged = harness.enqueue("aged").seq
+    harness.pass_time(HOUR)
+    harness.reap()
+    _, expiry, dead_letter = entries(harness, aged)
     assert mentions(expiry.text, "maximum age", "waiting", "age")
     assert mentions(dead_letter.text, "dead letter 1", "age_exhausted", "0 attempts", "age")
 
@@ -433,29 +440,29 @@ def test_holds_cancellations_and_late_reports_are_told(desk: Desk) -> None:
 
 
 @pytest.fixture
-def mixed(desk: Desk) -> Desk:
+def with_deliveries(harness: LedgerHarness) -> LedgerHarness:
     """Deliveries a to h, and one for each thing that a filter can ask for."""
-    return fill(desk)
+    return create_deliveries(harness)
 
 
-def fill(desk: Desk) -> Desk:
-    desk.enqueue("a", tenant="t1", scope="s1", handler="job")
-    desk.kill([OK])
-    desk.enqueue("b", tenant="t1", scope="s2")
-    desk.kill([REFUSED])
-    desk.pass_time(SECOND)
-    desk.enqueue("c", tenant="t2", destination="other")
-    desk.kill([BUSY, BUSY, BUSY])
-    desk.publish("d", ["dst_1"], tenant="t1")
-    desk.hold("dst_1", True)
-    (sent,) = desk.publish("e", ["dst_2"], "order.sent", tenant="t2")
-    desk.cancel(sent)
-    desk.enqueue("f", tenant="t2")
-    desk.kill([UNSURE])
-    desk.enqueue("g", tenant="t1")
-    assert len(desk.reserve()) == 1
-    desk.enqueue("h", tenant="t2", delay_us=HOUR)
-    return desk
+def create_deliveries(harness: LedgerHarness) -> LedgerHarness:
+    harness.enqueue("a", tenant="t1", scope="s1", handler="job")
+    harness.kill([OK])
+    harness.enqueue("b", tenant="t1", scope="s2")
+    harness.kill([REFUSED])
+    harness.pass_time(SECOND)
+    harness.enqueue("c", tenant="t2", destination="other")
+    harness.kill([BUSY, BUSY, BUSY])
+    harness.publish("d", ["dst_1"], tenant="t1")
+    harness.hold("dst_1", True)
+    (sent,) = harness.publish("e", ["dst_2"], "order.sent", tenant="t2")
+    harness.cancel(sent)
+    harness.enqueue("f", tenant="t2")
+    harness.kill([UNSURE])
+    harness.enqueue("g", tenant="t1")
+    assert len(harness.reserve()) == 1
+    harness.enqueue("h", tenant="t2", delay_us=HOUR)
+    return harness
 
 
 NO_REDRIVE = "rdr_" + "0" * 26
@@ -515,9 +522,11 @@ FILTERS: list[tuple[dict[str, Any], str]] = [
 
 
 @pytest.mark.promise("search-keyset", "job-scope")
-@pytest.mark.parametrize(("filters", "found"), FILTERS)
-def test_each_filter_finds_what_it_says_newest_first(shelf: Desk, filters: dict[str, Any], found: str) -> None:
-    assert "".join(keys(shelf, **filters)) == found
+@pytest.mark.parametrize(("filters", "expected_keys"), FILTERS)
+def test_each_filter_returns_its_matches_newest_first(
+    shared_deliveries: LedgerHarness, filters: dict[str, Any], expected_keys: str
+) -> None:
+    assert "".join(keys(shared_deliveries, **filters)) == expected_keys
 
 
 def test_every_field_of_a_filter_is_tried() -> None:
@@ -525,86 +534,94 @@ def test_every_field_of_a_filter_is_tried() -> None:
 
 
 @pytest.mark.full_except("sqlite")
-def test_a_search_shows_what_show_shows(mixed: Desk) -> None:
-    for item in deliveries(mixed):
-        seq = mixed.ledger.read_sync(lambda tx, i=item.id: timeline.find(tx, i))
-        assert mixed.ledger.read_sync(lambda tx, s=seq: timeline.show(tx, s)) == item
+def test_search_and_show_return_the_same_view(with_deliveries: LedgerHarness) -> None:
+    for item in deliveries(with_deliveries):
+        seq = with_deliveries.ledger.read_sync(lambda tx, i=item.id: timeline.find(tx, i))
+        assert with_deliveries.ledger.read_sync(lambda tx, s=seq: timeline.show(tx, s)) == item
 
 
 def test_live_deliveries_are_found_the_same_way_when_there_are_many(
-    mixed: Desk, monkeypatch: pytest.MonkeyPatch
+    with_deliveries: LedgerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(lookup, "LIVE_DRIVES", 1)
-    assert "".join(keys(mixed, dispositions=[Disposition.WAITING, Disposition.LEASED])) == "hgfd"
+    monkeypatch.setattr(builder, "LIVE_DRIVES", 1)
+    assert "".join(keys(with_deliveries, dispositions=[Disposition.WAITING, Disposition.LEASED])) == "hgfd"
 
 
 @only_sqlite
-def test_times_still_decide_where_the_clock_was_set_back(desk: Desk) -> None:
-    desk.pass_time(HOUR)
-    desk.enqueue("ahead")
-    desk.now -= HOUR
-    repair_clock(desk.ledger, "ada")
-    desk.enqueue("after")
-    assert keys(desk, since=START + HOUR) == ["ahead"]
-    assert keys(desk, until=START + HOUR) == ["after"]
-    assert keys(desk) == ["after", "ahead"]
+def test_time_filters_work_after_the_clock_was_set_back(harness: LedgerHarness) -> None:
+    harness.pass_time(HOUR)
+    harness.enqueue("ahead")
+    harness.now -= HOUR
+    repair_clock(harness.ledger, "ada")
+    harness.enqueue("after")
+    assert keys(harness, since=START + HOUR) == ["ahead"]
+    assert keys(harness, until=START + HOUR) == ["after"]
+    assert keys(harness) == ["after", "ahead"]
 
 
 @pytest.mark.promise("search-keyset")
 @pytest.mark.parametrize("limit", [1, 2, 3, 8, 9])
 @pytest.mark.full_except("sqlite")
-def test_pages_join_without_a_gap_or_a_repeat_while_rows_arrive(mixed: Desk, limit: int) -> None:
-    mixed.pass_time(SECOND)
-    begun = mixed.now
-    for filters, want in (
+def test_pages_join_without_a_gap_or_a_repeat_while_rows_arrive(with_deliveries: LedgerHarness, limit: int) -> None:
+    with_deliveries.pass_time(SECOND)
+    started_at = with_deliveries.now
+    for filters, expected_keys in (
         (DeliveryFilter(), "hgfedcba"),
         (DeliveryFilter(dispositions=[Disposition.DEAD]), "cb"),
-        (DeliveryFilter(dispositions=[Disposition.WAITING], until=begun), "hfd"),
-        (DeliveryFilter(tenant="t1", since=START, until=begun), "gdba"),
+        (DeliveryFilter(dispositions=[Disposition.WAITING], until=started_at), "hfd"),
+        (DeliveryFilter(tenant="t1", since=START, until=started_at), "gdba"),
     ):
-        found, after = "", None
+        found_keys, after = "", None
         for _ in range(20):
-            page = mixed.ledger.read_sync(lambda tx, f=filters, a=after: search.search_deliveries(tx, f, a, limit))
-            found += "".join(item.key for item in page.items)
+            page = with_deliveries.ledger.read_sync(
+                lambda tx, f=filters, cursor=after: search.search_deliveries(tx, f, cursor, limit)
+            )
+            found_keys += "".join(item.key for item in page.items)
             assert len(page.items) <= limit
-            mixed.enqueue(f"later {len(found)} {want} {limit}", tenant="t1", delay_us=HOUR)
+            with_deliveries.enqueue(f"later {len(found_keys)} {expected_keys} {limit}", tenant="t1", delay_us=HOUR)
             after = page.next
             if after is None:
                 break
-        assert found == want
+        assert found_keys == expected_keys
 
 
 @pytest.mark.promise("earlier-programs")
-def test_a_cursor_that_0_3_0_gave_goes_on_where_it_stood(mixed: Desk) -> None:
-    operations, of_deliveries, of_letters = Operations(mixed.ledger), "AAAAAAAAAAOKX97TOLEv", "AAAAAAAAAANV2RlG-PF9"
-    every = operations.search().items
-    assert operations.search(after=of_deliveries).items == every[-2:], "each names the third"
-    assert operations.dead_letters(after=of_letters).items == operations.dead_letters().items[-2:]
-    for other in (of_letters, "AAAAAAAAAAA=", "AAAAAAAAAAOKX97TOLEw"):
+def test_cursor_from_0_3_0_still_works(with_deliveries: LedgerHarness) -> None:
+    operations, delivery_cursor, dead_letter_cursor = (
+        Operations(with_deliveries.ledger),
+        "AAAAAAAAAAOKX97TOLEv",
+        "AAAAAAAAAANV2RlG-PF9",
+    )
+    all_deliveries = operations.search().items
+    assert operations.search(after=delivery_cursor).items == all_deliveries[-2:], "each names the third"
+    assert operations.dead_letters(after=dead_letter_cursor).items == operations.dead_letters().items[-2:]
+    for invalid_cursor in (dead_letter_cursor, "AAAAAAAAAAA=", "AAAAAAAAAAOKX97TOLEw"):
         with pytest.raises(InvalidInput):
-            operations.search(after=other)
+            operations.search(after=invalid_cursor)
 
 
 @pytest.mark.promise("search-keyset")
 @pytest.mark.full_except("sqlite")
-def test_a_cursor_that_was_tampered_with_is_refused(mixed: Desk) -> None:
-    page = mixed.ledger.read_sync(lambda tx: search.search_deliveries(tx, DeliveryFilter(), limit=2))
+def test_a_cursor_that_was_tampered_with_is_refused(with_deliveries: LedgerHarness) -> None:
+    page = with_deliveries.ledger.read_sync(lambda tx: search.search_deliveries(tx, DeliveryFilter(), limit=2))
     cursor = page.next
     assert cursor is not None
-    dead_cursor = mixed.ledger.read_sync(lambda tx: search.search_dead(tx, DeadLetterFilter(), limit=1)).next
+    dead_cursor = with_deliveries.ledger.read_sync(lambda tx: search.search_dead(tx, DeadLetterFilter(), limit=1)).next
     forged = [cursor[:n] + ("A" if c != "A" else "B") + cursor[n + 1 :] for n, c in enumerate(cursor)]
     for text in [*forged, "", "7", "é", cursor + "=", cursor[:-1], cursor + cursor, f" {cursor}", dead_cursor]:
         with pytest.raises(InvalidInput) as caught:
-            mixed.ledger.read_sync(lambda tx, t=text: search.search_deliveries(tx, DeliveryFilter(), t))
+            with_deliveries.ledger.read_sync(lambda tx, t=text: search.search_deliveries(tx, DeliveryFilter(), t))
         assert caught.value.param == "after"
     for limit in (0, -1, 1001, True):
         with pytest.raises(InvalidInput):
-            mixed.ledger.read_sync(lambda tx, n=limit: search.search_deliveries(tx, DeliveryFilter(), None, n))
+            with_deliveries.ledger.read_sync(
+                lambda tx, n=limit: search.search_deliveries(tx, DeliveryFilter(), None, n)
+            )
 
 
-def plan(desk: Desk, statement: Any) -> list[str]:
-    text, values = desk.ledger.read_sync(lambda tx: compiled(tx, statement))
-    with contextlib.closing(sqlite3.connect(desk.path)) as conn:
+def query_plan(harness: LedgerHarness, statement: Any) -> list[str]:
+    text, values = harness.ledger.read_sync(lambda tx: compiled(tx, statement))
+    with contextlib.closing(sqlite3.connect(harness.path)) as conn:
         return [row[3] for row in conn.execute(f"EXPLAIN QUERY PLAN {text}", values)]
 
 
@@ -635,13 +652,17 @@ def plan(desk: Desk, statement: Any) -> list[str]:
     ],
 )
 @pytest.mark.full_except("filters2-SEARCH delivery USING INDEX delivery_by_tenant-False-sqlite")
-def test_common_searches_start_from_an_index(mixed: Desk, filters: dict[str, Any], index: str, analyzed: bool) -> None:
+def test_common_searches_start_from_an_index(
+    with_deliveries: LedgerHarness, filters: dict[str, Any], index: str, analyzed: bool
+) -> None:
     if analyzed:
-        with contextlib.closing(sqlite3.connect(mixed.path)) as conn:
+        with contextlib.closing(sqlite3.connect(with_deliveries.path)) as conn:
             conn.execute("ANALYZE")
             conn.commit()
-    statement = mixed.ledger.read_sync(lambda tx: search.delivery_statement(tx, DeliveryFilter(**filters), 1000, 50))
-    steps = plan(mixed, statement)
+    statement = with_deliveries.ledger.read_sync(
+        lambda tx: search.delivery_statement(tx, DeliveryFilter(**filters), 1000, 50)
+    )
+    steps = query_plan(with_deliveries, statement)
     assert index in steps[0]
     assert not any(step.split()[:2] == ["SCAN", "delivery"] for step in steps)
     # Statistics of a table with one row make a scan of it look free, and it is.
@@ -649,9 +670,9 @@ def test_common_searches_start_from_an_index(mixed: Desk, filters: dict[str, Any
 
 
 @only_sqlite
-def test_the_newest_deliveries_are_read_backwards_and_no_further(mixed: Desk) -> None:
-    statement = mixed.ledger.read_sync(lambda tx: search.delivery_statement(tx, DeliveryFilter(), 1000, 50))
-    steps = plan(mixed, statement)
+def test_the_newest_deliveries_are_read_backwards_and_no_further(with_deliveries: LedgerHarness) -> None:
+    statement = with_deliveries.ledger.read_sync(lambda tx: search.delivery_statement(tx, DeliveryFilter(), 1000, 50))
+    steps = query_plan(with_deliveries, statement)
     assert steps[0] == "SEARCH delivery USING INTEGER PRIMARY KEY (rowid<?)"
     assert "USE TEMP B-TREE FOR ORDER BY" not in steps
 
@@ -660,24 +681,24 @@ def test_the_newest_deliveries_are_read_backwards_and_no_further(mixed: Desk) ->
 
 
 @pytest.fixture
-def graves(desk: Desk) -> Desk:
-    return bury(desk)
+def with_dead_letters(harness: LedgerHarness) -> LedgerHarness:
+    return create_dead_letters(harness)
 
 
-def bury(desk: Desk) -> Desk:
+def create_dead_letters(harness: LedgerHarness) -> LedgerHarness:
     for n in range(3):
-        desk.enqueue(f"a{n}", tenant="t1", scope=f"s{n}", destination="d1")
-        desk.kill([REFUSED])
-    desk.pass_time(SECOND)
-    desk.enqueue("b", tenant="t2", destination="d1")
-    desk.kill([BUSY, UNSURE, BUSY])
-    desk.publish("c", ["d2"], "order.sent", tenant="t1")
-    desk.kill([REFUSED])
-    again = desk.enqueue("d", tenant="t2", destination="d1").seq
-    desk.kill([REFUSED])
-    desk.redrive(again)
-    desk.kill([Outcome(OutcomeKind.PERMANENT, Category.GONE)])
-    return desk
+        harness.enqueue(f"a{n}", tenant="t1", scope=f"s{n}", destination="d1")
+        harness.kill([REFUSED])
+    harness.pass_time(SECOND)
+    harness.enqueue("b", tenant="t2", destination="d1")
+    harness.kill([BUSY, UNSURE, BUSY])
+    harness.publish("c", ["d2"], "order.sent", tenant="t1")
+    harness.kill([REFUSED])
+    replayed = harness.enqueue("d", tenant="t2", destination="d1").seq
+    harness.kill([REFUSED])
+    harness.redrive(replayed)
+    harness.kill([Outcome(OutcomeKind.PERMANENT, Category.GONE)])
+    return harness
 
 
 JOB_A0, JOB_D = to_text("dlv", delivery_id("job", "t1", "a0")), to_text("dlv", delivery_id("job", "t2", "d"))
@@ -721,65 +742,89 @@ DEAD_FILTERS: list[tuple[dict[str, Any], int]] = [
 
 @pytest.mark.promise("cli-dead-count")
 @pytest.mark.parametrize(("filters", "count"), DEAD_FILTERS)
-def test_dead_letters_are_listed_and_counted_by_one_predicate(yard: Desk, filters: dict[str, Any], count: int) -> None:
-    letters = dead(yard, **filters)
-    assert len(letters) == count
-    assert [letter.number for letter in letters] == sorted((x.number for x in letters), reverse=True)
-    counts = yard.ledger.read_sync(lambda tx: search.count_dead(tx, DeadLetterFilter(**filters)))
-    groups = Counter((x.destination, x.cause, x.category) for x in letters)
-    assert {(c.destination, c.cause, c.category): c.count for c in counts} == groups
-    for c in counts:
+def test_dead_letters_are_listed_and_counted_by_one_predicate(
+    shared_dead_letters: LedgerHarness, filters: dict[str, Any], count: int
+) -> None:
+    dead_letters = find_dead_letters(shared_dead_letters, **filters)
+    assert len(dead_letters) == count
+    assert [letter.number for letter in dead_letters] == sorted(
+        (dead_letter.number for dead_letter in dead_letters), reverse=True
+    )
+    counts = shared_dead_letters.ledger.read_sync(lambda tx: search.count_dead(tx, DeadLetterFilter(**filters)))
+    groups = Counter((dead_letter.destination, dead_letter.cause, dead_letter.category) for dead_letter in dead_letters)
+    assert {(group.destination, group.cause, group.category): group.count for group in counts} == groups
+    for group in counts:
         died = [
-            x.died_at for x in letters if (x.destination, x.cause, x.category) == (c.destination, c.cause, c.category)
+            dead_letter.died_at
+            for dead_letter in dead_letters
+            if (dead_letter.destination, dead_letter.cause, dead_letter.category)
+            == (group.destination, group.cause, group.category)
         ]
-        assert (c.oldest_at, c.newest_at) == (min(died), max(died))
-    assert [c.count for c in counts] == sorted((c.count for c in counts), reverse=True)
+        assert (group.oldest_at, group.newest_at) == (min(died), max(died))
+    assert [group.count for group in counts] == sorted((group.count for group in counts), reverse=True)
 
 
 @pytest.mark.full_except("sqlite")
-def test_dead_letters_of_a_time_are_counted_as_they_are_listed_however_far_it_reaches(desk: Desk) -> None:
+def test_dead_letter_count_matches_the_list_for_any_time_range(harness: LedgerHarness) -> None:
     """Times decide near the ends of what is asked for, and keys alone between them."""
     for number in range(6):
-        desk.enqueue(f"a{number}")
-        desk.kill([REFUSED])
-        desk.pass_time(HOUR // 2)
+        harness.enqueue(f"a{number}")
+        harness.kill([REFUSED])
+        harness.pass_time(HOUR // 2)
     for since, until in [(0, None), (1, None), (3, None), (1, 5), (2, 3), (None, 4), (6, None)]:
         when = {"since": since, "until": until}
         filters = {name: START + at * HOUR // 2 for name, at in when.items() if at is not None}
-        counts = desk.ledger.read_sync(lambda tx, f=filters: search.count_dead(tx, DeadLetterFilter(**f)))
-        assert sum(one.count for one in counts) == len(dead(desk, **filters)) == (until or 6) - (since or 0)
+        counts = harness.ledger.read_sync(lambda tx, f=filters: search.count_dead(tx, DeadLetterFilter(**f)))
+        assert (
+            sum(group.count for group in counts)
+            == len(find_dead_letters(harness, **filters))
+            == (until or 6) - (since or 0)
+        )
 
 
 @pytest.mark.full_except("postgres")
-def test_what_is_looked_for_a_part_at_a_time_is_the_same(yard: Desk) -> None:
+def test_bounded_dead_letter_search_matches_the_full_search(shared_dead_letters: LedgerHarness) -> None:
     for filters, count in [({}, 6), ({"tenant": "t1"}, 4), ({"ambiguous": True}, 1), ({"event_type": "order.sent"}, 1)]:
-        chosen, found, after = DeadLetterFilter(**filters), list[DeadLetterView](), None
+        dead_filter, dead_letters, after = DeadLetterFilter(**filters), list[DeadLetterView](), None
         while True:
-            page = yard.ledger.read_sync(lambda tx, f=chosen, a=after: search.glance_dead(tx, f, a, 50, 2))
-            found, after = found + page.items, page.next
+            page = shared_dead_letters.ledger.read_sync(
+                lambda tx, f=dead_filter, cursor=after: search.glance_dead(tx, f, cursor, 50, 2)
+            )
+            dead_letters, after = dead_letters + page.items, page.next
             if after is None:
                 break
-        assert found == dead(yard, **filters)
-        assert yard.ledger.read_sync(lambda tx, f=chosen: search.glance_count(tx, f, 50)) == Count(count)
-    assert yard.ledger.read_sync(lambda tx: search.glance_count(tx, DeadLetterFilter(), 5)) == Count(5, more=True)
-    assert yard.ledger.read_sync(lambda tx: search.glance_count(tx, DeadLetterFilter(ambiguous=False), 2)).more
+        assert dead_letters == find_dead_letters(shared_dead_letters, **filters)
+        assert shared_dead_letters.ledger.read_sync(lambda tx, f=dead_filter: search.glance_count(tx, f, 50)) == Count(
+            count
+        )
+    assert shared_dead_letters.ledger.read_sync(lambda tx: search.glance_count(tx, DeadLetterFilter(), 5)) == Count(
+        5, more=True
+    )
+    assert shared_dead_letters.ledger.read_sync(
+        lambda tx: search.glance_count(tx, DeadLetterFilter(ambiguous=False), 2)
+    ).more
 
 
-def test_deliveries_are_found_a_part_at_a_time(shelf: Desk) -> None:
+def test_bounded_delivery_search_matches_the_full_search(shared_deliveries: LedgerHarness) -> None:
     for filters in ({}, {"tenant": "t2"}, {"destination": "other"}, {"dispositions": [Disposition.CANCELLED]}):
-        chosen, found, after = DeliveryFilter(**filters), list[DeliveryView](), None
+        delivery_filter, views, after = DeliveryFilter(**filters), list[DeliveryView](), None
         while True:
-            page = shelf.ledger.read_sync(lambda tx, f=chosen, a=after: search.glance_deliveries(tx, f, a, 50, 3))
-            found, after = found + page.items, page.next
+            page = shared_deliveries.ledger.read_sync(
+                lambda tx, f=delivery_filter, cursor=after: search.glance_deliveries(tx, f, cursor, 50, 3)
+            )
+            views, after = views + page.items, page.next
             if after is None:
                 break
-        assert found == shelf.ledger.read_sync(lambda tx, f=chosen: search.search_deliveries(tx, f)).items, filters
+        assert (
+            views
+            == shared_deliveries.ledger.read_sync(lambda tx, f=delivery_filter: search.search_deliveries(tx, f)).items
+        ), filters
 
 
-def test_a_dead_letter_of_a_delivery_that_was_never_there_is_asked_for_by_a_wrong_id(yard: Desk) -> None:
-    never = to_text("dlv", bytes(16))
-    with pytest.raises(NotFound, match=f"no delivery {never}"):
-        dead(yard, deliveries=[JOB_A0, never])
+def test_dead_letter_filter_with_an_unknown_delivery_id_raises_not_found(shared_dead_letters: LedgerHarness) -> None:
+    unknown_id = to_text("dlv", bytes(16))
+    with pytest.raises(NotFound, match=f"no delivery {unknown_id}"):
+        find_dead_letters(shared_dead_letters, deliveries=[JOB_A0, unknown_id])
 
 
 def test_every_field_of_a_dead_filter_is_tried() -> None:
@@ -788,8 +833,8 @@ def test_every_field_of_a_dead_filter_is_tried() -> None:
 
 @pytest.mark.promise("exhausted-dead-letter")
 @pytest.mark.full_except("sqlite")
-def test_a_dead_letter_carries_its_evidence(graves: Desk) -> None:
-    newest, oldest = dead(graves)[0], dead(graves)[-1]
+def test_a_dead_letter_carries_its_evidence(with_dead_letters: LedgerHarness) -> None:
+    newest, oldest = find_dead_letters(with_dead_letters)[0], find_dead_letters(with_dead_letters)[-1]
     assert (newest.generation, newest.category, newest.attempts) == (1, "gone", 1)
     assert newest.replay_id is not None
     assert newest.replay_id.startswith("gen_")
@@ -822,23 +867,25 @@ def test_a_dead_letter_carries_its_evidence(graves: Desk) -> None:
         "first_queued_at": T0,
         "envelope_version": 1,
     }
-    (sent,) = dead(graves, event_type="order.sent")
+    (sent,) = find_dead_letters(with_dead_letters, event_type="order.sent")
     assert sent.event_id is not None
     assert sent.event_id.startswith("evt_")
 
 
 @pytest.mark.promise("search-keyset")
 @pytest.mark.full_except("sqlite")
-def test_dead_letters_page_by_key(graves: Desk) -> None:
-    found: list[int] = []
+def test_dead_letters_page_by_key(with_dead_letters: LedgerHarness) -> None:
+    numbers: list[int] = []
     after = None
     for _ in range(10):
-        page = graves.ledger.read_sync(lambda tx, a=after: search.search_dead(tx, DeadLetterFilter(), a, 2))
-        found += [item.number for item in page.items]
+        page = with_dead_letters.ledger.read_sync(
+            lambda tx, cursor=after: search.search_dead(tx, DeadLetterFilter(), cursor, 2)
+        )
+        numbers += [item.number for item in page.items]
         after = page.next
         if after is None:
             break
-    assert found == [7, 5, 4, 3, 2, 1]
+    assert numbers == [7, 5, 4, 3, 2, 1]
 
 
 @only_sqlite
@@ -851,41 +898,53 @@ def test_dead_letters_page_by_key(graves: Desk) -> None:
         ({"deliveries": [JOB_A0, JOB_D]}, "dead_letter USING INDEX sqlite_autoindex_dead_letter_1 (seq=?"),
     ],
 )
-def test_open_dead_letters_are_found_by_their_indexes(graves: Desk, filters: dict[str, Any], index: str) -> None:
+def test_open_dead_letters_are_found_by_their_indexes(
+    with_dead_letters: LedgerHarness, filters: dict[str, Any], index: str
+) -> None:
     def query(tx: Any) -> list[Any]:
-        chosen = DeadLetterFilter(**filters)
-        return [search.dead_statement(tx, chosen, None, 50), search.count_statement(tx, chosen)]
+        dead_filter = DeadLetterFilter(**filters)
+        return [search.dead_statement(tx, dead_filter, None, 50), search.count_statement(tx, dead_filter)]
 
-    for statement in graves.ledger.read_sync(query):
-        assert any(index in step for step in plan(graves, statement))
+    for statement in with_dead_letters.ledger.read_sync(query):
+        assert any(index in step for step in query_plan(with_dead_letters, statement))
 
 
 # --- status ------------------------------------------------------------------------------------------
 
 
-def test_the_status_of_a_new_ledger_is_all_quiet(desk: Desk) -> None:
-    seen = look(desk)
-    (version,) = desk.ask("SELECT max(version) FROM @schema_migration")[0]
-    assert (seen.environment, seen.schema_version, str(seen.accepted), seen.skew_us) == ("test", version, "0", 0)
-    assert set(seen.dispositions) == {d.label for d in Disposition}
-    assert {str(count) for count in seen.dispositions.values()} == {"0"}
-    assert (seen.oldest_due_us, seen.oldest_lease_us, seen.expired_leases) == (None, None, 0)
-    assert (seen.unclaimed, seen.rejections, str(seen.due), str(seen.held)) == ((), {}, "0", "0")
-    (worker,) = seen.workers
+def test_status_of_a_new_ledger_is_all_zero(harness: LedgerHarness) -> None:
+    status_view = get_status(harness)
+    (version,) = harness.ask("SELECT max(version) FROM @schema_migration")[0]
+    assert (status_view.environment, status_view.schema_version, str(status_view.accepted), status_view.skew_us) == (
+        "test",
+        version,
+        "0",
+        0,
+    )
+    assert set(status_view.dispositions) == {d.label for d in Disposition}
+    assert {str(count) for count in status_view.dispositions.values()} == {"0"}
+    assert (status_view.oldest_due_us, status_view.oldest_lease_us, status_view.expired_leases) == (None, None, 0)
+    assert (status_view.unclaimed, status_view.rejections, str(status_view.due), str(status_view.held)) == (
+        (),
+        {},
+        "0",
+        "0",
+    )
+    (worker,) = status_view.workers
     assert (worker.name, worker.host, worker.pid, worker.version) == ("w1", "host-a", 1, "0.1.0")
     assert worker.routes == (("job", 1), ("webhook", 1))
-    assert seen.as_dict()["workers"][0]["routes"] == [["job", 1], ["webhook", 1]]
+    assert status_view.as_dict()["workers"][0]["routes"] == [["job", 1], ["webhook", 1]]
 
 
-def test_the_status_counts_what_is_there(mixed: Desk) -> None:
-    mixed.pass_time(130 * SECOND)
-    mixed.register("w2")
-    counted = {"invalid_input": 3, "conflict": 1}
-    mixed.ledger.transact_sync(lambda tx, now: tx.many(sql("rejection_count"), list(counted.items())))
+def test_status_counts_deliveries_workers_and_rejections(with_deliveries: LedgerHarness) -> None:
+    with_deliveries.pass_time(130 * SECOND)
+    with_deliveries.register("w2")
+    rejections = {"invalid_input": 3, "conflict": 1}
+    with_deliveries.ledger.transact_sync(lambda tx, now: tx.many(sql("rejection_count"), list(rejections.items())))
     for body in (b"{}", b"{}", b"[]"):
-        mixed.enqueue("a", body, tenant="t1")
-    seen = look(mixed, host_now=mixed.now - 7 * SECOND)
-    assert {word: str(count) for word, count in seen.dispositions.items()} == {
+        with_deliveries.enqueue("a", body, tenant="t1")
+    status_view = get_status(with_deliveries, host_now=with_deliveries.now - 7 * SECOND)
+    assert {word: str(count) for word, count in status_view.dispositions.items()} == {
         "waiting": "3",
         "leased": "1",
         "delivered": "1",
@@ -893,54 +952,54 @@ def test_the_status_counts_what_is_there(mixed: Desk) -> None:
         "dead": "2",
         "cancelled": "1",
     }
-    assert (str(seen.due), str(seen.held), str(seen.dead_letters_open)) == ("1", "1", "2")
-    assert str(seen.accepted) == "8", "a duplicate, a conflict and what was rolled back are none"
-    f, g = (deliveries(mixed, key=key)[0] for key in "fg")
-    assert seen.oldest_due_us == mixed.now - f.available_at
+    assert (str(status_view.due), str(status_view.held), str(status_view.dead_letters_open)) == ("1", "1", "2")
+    assert str(status_view.accepted) == "8", "a duplicate, a conflict and what was rolled back are none"
+    f, g = (deliveries(with_deliveries, key=key)[0] for key in "fg")
+    assert status_view.oldest_due_us == with_deliveries.now - f.available_at
     assert g.started_at is not None
-    assert (seen.oldest_lease_us, seen.expired_leases) == (mixed.now - g.started_at, 1)
-    assert seen.skew_us == 7 * SECOND
-    assert [worker.name for worker in seen.workers] == ["w2"], "w1 was not seen for 130 s"
-    assert seen.rejections == {"conflict": 1, "invalid_input": 3}
-    assert (str(seen.duplicates), str(seen.conflicts)) == ("2", "1")
-    assert seen.unclaimed == ()
+    assert (status_view.oldest_lease_us, status_view.expired_leases) == (with_deliveries.now - g.started_at, 1)
+    assert status_view.skew_us == 7 * SECOND
+    assert [worker.name for worker in status_view.workers] == ["w2"], "w1 was not seen for 130 s"
+    assert status_view.rejections == {"conflict": 1, "invalid_input": 3}
+    assert (str(status_view.duplicates), str(status_view.conflicts)) == ("2", "1")
+    assert status_view.unclaimed == ()
 
 
-def test_work_that_is_not_due_has_no_age(desk: Desk) -> None:
-    desk.enqueue("later", delay_us=HOUR)
-    seen = look(desk)
-    assert (str(seen.due), seen.oldest_due_us) == ("0", None)
-    desk.pass_time(HOUR + 3 * SECOND)
-    seen = look(desk)
-    assert (str(seen.due), seen.oldest_due_us) == ("1", 3 * SECOND)
+def test_work_that_is_not_due_has_no_age(harness: LedgerHarness) -> None:
+    harness.enqueue("later", delay_us=HOUR)
+    status_view = get_status(harness)
+    assert (str(status_view.due), status_view.oldest_due_us) == ("0", None)
+    harness.pass_time(HOUR + 3 * SECOND)
+    status_view = get_status(harness)
+    assert (str(status_view.due), status_view.oldest_due_us) == ("1", 3 * SECOND)
 
 
-def test_work_that_no_live_worker_can_execute_is_named(desk: Desk) -> None:
-    desk.enqueue("a", envelope_version=2, delay_us=HOUR)
-    desk.enqueue("b", envelope_version=2)
-    desk.enqueue("c", handler="mail")
-    desk.enqueue("d")
-    assert [(u.handler, u.envelope_version, str(u.waiting)) for u in look(desk).unclaimed] == [
+def test_work_that_no_live_worker_can_execute_is_named(harness: LedgerHarness) -> None:
+    harness.enqueue("a", envelope_version=2, delay_us=HOUR)
+    harness.enqueue("b", envelope_version=2)
+    harness.enqueue("c", handler="mail")
+    harness.enqueue("d")
+    assert [(u.handler, u.envelope_version, str(u.waiting)) for u in get_status(harness).unclaimed] == [
         ("job", 2, "2"),
         ("mail", 1, "1"),
     ]
-    newer = desk.register("w2", '[["job",2],["mail",1]]')
-    assert look(desk).unclaimed == ()
-    desk.ledger.transact_sync(lambda tx, now: tx.run(sql("worker_stopped"), (newer, now)))
-    assert len(look(desk).unclaimed) == 2
+    newer = harness.register("w2", '[["job",2],["mail",1]]')
+    assert get_status(harness).unclaimed == ()
+    harness.ledger.transact_sync(lambda tx, now: tx.run(sql("worker_stopped"), (newer, now)))
+    assert len(get_status(harness).unclaimed) == 2
 
 
 @pytest.mark.full_except("sqlite")
-def test_counts_stop_at_a_cap_and_say_so(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_counts_stop_at_a_cap_and_say_so(harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     for n in range(12):
-        desk.publish(f"e{n}", [f"d{n % 2}"])
-        desk.kill([OK if n % 3 else REFUSED])
+        harness.publish(f"e{n}", [f"d{n % 2}"])
+        harness.kill([OK if n % 3 else REFUSED])
     for n in range(9):
-        desk.publish(f"f{n}", [f"d{n % 3}"])
-    desk.hold("d0", True)
-    desk.reserve(2)
-    desk.register("idle", "[]")
-    exact = look(desk)
+        harness.publish(f"f{n}", [f"d{n % 3}"])
+    harness.hold("d0", True)
+    harness.reserve(2)
+    harness.register("idle", "[]")
+    exact = get_status(harness)
     assert [str(exact.dispositions[word]) for word in ("waiting", "leased", "delivered", "dead")] == [
         "7",
         "2",
@@ -949,17 +1008,17 @@ def test_counts_stop_at_a_cap_and_say_so(desk: Desk, monkeypatch: pytest.MonkeyP
     ]
     assert (str(exact.due), str(exact.held)) == ("4", "3")
     monkeypatch.setattr(status, "CAP", 3)
-    capped = look(desk)
+    capped = get_status(harness)
     assert [str(capped.dispositions[word]) for word in ("waiting", "leased", "dead")] == ["7", "2", "4"]
     assert capped.dispositions["delivered"] == Count(0, True), "at least none of the newest few"
     assert (str(capped.due), str(capped.held), str(capped.dead_letters_open)) == ("3+", "3", "3+")
     monkeypatch.setattr(status, "LIVE_CAP", 3)
-    least = look(desk)
-    assert least.dispositions["waiting"].more
-    assert least.held.more
-    assert least.dispositions["dead"] == Count(0, True)
+    lower_bounds = get_status(harness)
+    assert lower_bounds.dispositions["waiting"].more
+    assert lower_bounds.held.more
+    assert lower_bounds.dispositions["dead"] == Count(0, True)
     assert str(Count(100_000, True)) == "100,000+"
-    assert least.as_dict()["due"] == {"count": 3, "more": True}
+    assert lower_bounds.as_dict()["due"] == {"count": 3, "more": True}
 
 
 STATUS_STATEMENTS = {
@@ -976,9 +1035,9 @@ STATUS_STATEMENTS = {
 
 @only_sqlite
 @pytest.mark.parametrize("name", sorted(STATUS_STATEMENTS))
-def test_live_work_is_counted_by_its_indexes(desk: Desk, name: str) -> None:
+def test_live_work_is_counted_by_its_indexes(harness: LedgerHarness, name: str) -> None:
     values = (5,) * STATUS_STATEMENTS[name]
-    with contextlib.closing(sqlite3.connect(desk.path)) as conn:
+    with contextlib.closing(sqlite3.connect(harness.path)) as conn:
         steps = [row[3] for row in conn.execute(f"EXPLAIN QUERY PLAN {sqlite_text(name)}", values)]
     touched = [step for step in steps if "delivery_state" in step or " s " in step]
     assert touched
@@ -1000,5 +1059,5 @@ def test_sqlalchemy_is_loaded_by_searches_only() -> None:
         "import redrive.ledger.queries.search\n"
         "assert 'sqlalchemy' in sys.modules\n"
     )
-    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, timeout=60, check=False)
-    assert done.returncode == 0, done.stderr
+    process = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, timeout=60, check=False)
+    assert process.returncode == 0, process.stderr

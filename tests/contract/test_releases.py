@@ -7,8 +7,15 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.contract.reads_support import LEDGERS, OK, REFUSED, Desk, opened, place
-from tests.contract.redrive_support import attempt_all, bury, of, released, sound, stepped
+from tests.contract.reads_support import LEDGERS, OK, REFUSED, LedgerHarness, ledger_location, opened
+from tests.contract.redrive_support import (
+    assert_consistent,
+    attempt_all,
+    create_dead_letters,
+    selection_of,
+    start_replay,
+    step_replay,
+)
 from tests.wording import mentions
 
 from redrive.domain.delivery import Disposition
@@ -30,97 +37,102 @@ JOB = Gate(GateKind.HANDLER, "job")
 
 
 @pytest.fixture(params=LEDGERS)
-def desk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Desk]:
-    with opened(place(request, tmp_path)) as made:
-        yield made
+def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHarness]:
+    with opened(ledger_location(request, tmp_path)) as ledger_harness:
+        yield ledger_harness
 
 
 @pytest.mark.promise("redrive-beside-others")
-def test_what_comes_back_keeps_to_pauses_and_limits(desk: Desk) -> None:
-    bury(desk, *(f"k{n}" for n in range(5)))
-    released(desk)
-    pausing = Pausing(desk.ledger)
+def test_replayed_deliveries_respect_pauses_and_limits(harness: LedgerHarness) -> None:
+    create_dead_letters(harness, *(f"k{n}" for n in range(5)))
+    start_replay(harness)
+    pausing = Pausing(harness.ledger)
     pausing.pause(JOB, reason="moving")
-    assert desk.reserve(10) == []
+    assert harness.reserve(10) == []
     pausing.resume(JOB, reason="moved")
-    Limits(desk.ledger).set(JOB, rate=Rate(2, HOUR), reason="slow")
-    assert len(desk.reserve(10)) <= 2
-    desk.pass_time(SECOND)
-    assert desk.reserve(10) == []
+    Limits(harness.ledger).set(JOB, rate=Rate(2, HOUR), reason="slow")
+    assert len(harness.reserve(10)) <= 2
+    harness.pass_time(SECOND)
+    assert harness.reserve(10) == []
 
 
 @pytest.mark.promise("redrive-beside-others")
 @pytest.mark.parametrize("canary", [0, 1])
 @pytest.mark.full_except("sqlite")
-def test_one_that_somebody_holds_keeps_no_other_back(desk: Desk, canary: int) -> None:
-    first, second = bury(desk, "k0", "k1")
-    view = released(desk, pacing=Pacing(rate=Rate(1, SECOND), canary=canary))
-    (out,) = [
-        one.id for one in Operations(desk.ledger).search(DeliveryFilter(dispositions=[Disposition.WAITING])).items
+def test_held_delivery_does_not_block_the_rest_of_a_replay(harness: LedgerHarness, canary: int) -> None:
+    first, second = create_dead_letters(harness, "k0", "k1")
+    view = start_replay(harness, pacing=Pacing(rate=Rate(1, SECOND), canary=canary))
+    (held_id,) = [
+        delivery.id
+        for delivery in Operations(harness.ledger).search(DeliveryFilter(dispositions=[Disposition.WAITING])).items
     ]
-    Pausing(desk.ledger).hold(out, reason="look at it first")
-    desk.pass_time(5 * SECOND)
-    stepped(desk, view)
-    (lease,) = desk.reserve(10)
-    assert {out, to_text("dlv", lease.delivery_id)} == {first, second}
+    Pausing(harness.ledger).hold(held_id, reason="look at it first")
+    harness.pass_time(5 * SECOND)
+    step_replay(harness, view)
+    (lease,) = harness.reserve(10)
+    assert {held_id, to_text("dlv", lease.delivery_id)} == {first, second}
 
 
 @pytest.mark.promise("redrive-second-person")
-def test_every_step_is_on_record_with_the_digest_of_the_plan(desk: Desk) -> None:
-    bury(desk, *(f"k{n}" for n in range(3)))
-    view = released(desk)
-    releases = Releases(desk.ledger)
+def test_every_replay_action_is_audited_with_the_plan_digest(harness: LedgerHarness) -> None:
+    create_dead_letters(harness, *(f"k{n}" for n in range(3)))
+    view = start_replay(harness)
+    releases = Releases(harness.ledger)
     releases.halt(view.id, reason="wrong secret", actor="ann")
     releases.resume(view.id, reason="right after all", rate=Rate(1000, SECOND))
     releases.set_rate(view.id, Rate(500, SECOND), reason="slower")
-    desk.pass_time(SECOND)
-    while not stepped(desk, view).state.over:
-        attempt_all(desk)
-        desk.pass_time(SECOND)
-    rows = desk.ask("SELECT action, before, after FROM @audit WHERE target = ? ORDER BY audit", view.id)
+    harness.pass_time(SECOND)
+    while not step_replay(harness, view).state.over:
+        attempt_all(harness)
+        harness.pass_time(SECOND)
+    rows = harness.ask("SELECT action, before, after FROM @audit WHERE target = ? ORDER BY audit", view.id)
     steps = ["plan", "start", "halt", "resume", "rate", "done"]
     assert [action for action, _, _ in rows] == [f"redrive.{step}" for step in steps]
     assert {json.loads(after)["digest"] for _, _, after in rows} == {view.digest}
-    told = [entry.text for entry in History(desk.ledger).redrive(view.id)]
-    assert any(mentions(line, "halted", view.id, "ann", "wrong secret", "releasing → halted") for line in told)
+    history_texts = [entry.text for entry in History(harness.ledger).redrive(view.id)]
+    assert any(mentions(line, "halted", view.id, "ann", "wrong secret", "releasing → halted") for line in history_texts)
 
 
 @pytest.mark.promise("replay-at-a-rate", "one-timeline")
 @pytest.mark.full
-def test_thousands_go_out_at_their_rate_in_every_second(desk: Desk) -> None:
+def test_large_replay_keeps_to_its_rate_in_every_second(harness: LedgerHarness) -> None:
     """By the ledger's own clock, on which a step takes no time."""
-    many, rate = 1200, Rate(400, SECOND)
-    for n in range(many):
-        desk.enqueue(f"k{n}")
-    while leases := desk.reserve(500):
-        desk.end_all([desk.closing(lease, REFUSED) for lease in leases])
-    plans = Plans(desk.ledger, RecoveryRules(approve_over=None))
+    total, rate = 1200, Rate(400, SECOND)
+    for n in range(total):
+        harness.enqueue(f"k{n}")
+    while leases := harness.reserve(500):
+        harness.end_all([harness.closing(lease, REFUSED) for lease in leases])
+    plans = Plans(harness.ledger, RecoveryRules(approve_over=None))
     plan = plans.create(Selection(), reason="mended", pacing=Pacing(rate=rate, canary=0))
-    assert plan.selected == many
-    releases, starts = Releases(desk.ledger), []
+    assert plan.selected == total
+    releases, starts = Releases(harness.ledger), []
     releases.start(plan.id)
     while not (view := plans.show(plan.id)).state.over:
         pause = releases.step(plan.id)
-        while leases := desk.reserve(500):
+        while leases := harness.reserve(500):
             starts += [lease.started_at for lease in leases]
-            desk.end_all([desk.closing(lease, OK) for lease in leases])
-        desk.pass_time(round(pause * SECOND))
-    assert (len(starts), view.progress.delivered) == (many, many)
-    assert many / ((starts[-1] - starts[0]) / SECOND) == pytest.approx(400, rel=0.05)
-    fullest = max(sum(begin <= at < begin + SECOND for at in starts) for begin in set(starts))
-    assert fullest <= 400 + rate.default_burst
-    last = History(desk.ledger).redrive(plan.id)[-1]
-    assert last.text == f"showing the first {MOST} of {many:,} deliveries; see: redrive plan items {plan.id}"
-    sound(desk)
+            harness.end_all([harness.closing(lease, OK) for lease in leases])
+        harness.pass_time(round(pause * SECOND))
+    assert (len(starts), view.progress.delivered) == (total, total)
+    assert total / ((starts[-1] - starts[0]) / SECOND) == pytest.approx(400, rel=0.05)
+    peak_per_second = max(sum(begin <= at < begin + SECOND for at in starts) for begin in set(starts))
+    assert peak_per_second <= 400 + rate.default_burst
+    last = History(harness.ledger).redrive(plan.id)[-1]
+    assert last.text == f"showing the first {MOST} of {total:,} deliveries; see: redrive plan items {plan.id}"
+    assert_consistent(harness)
 
 
 @pytest.mark.promise("one-timeline")
 @pytest.mark.full_except("sqlite")
-def test_a_destinations_timeline_says_where_it_is_cut(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_destination_timeline_marks_where_it_is_truncated(
+    harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(history, "LATELY", 2)
-    one, two, _ = bury(desk, "a", "b", "c")
-    for delivery in (one, two):
-        released(desk, of(delivery))
-    of_letters, of_replays = (entry.text for entry in History(desk.ledger).dead_letters("job") if entry.kind == "cut")
-    assert mentions(of_letters, "2 dead letters", "redrive dead list --destination job")
-    assert mentions(of_replays, "2 replays", "redrive plan list")
+    first, second, _ = create_dead_letters(harness, "a", "b", "c")
+    for delivery in (first, second):
+        start_replay(harness, selection_of(delivery))
+    dead_letter_note, replay_note = (
+        entry.text for entry in History(harness.ledger).dead_letters("job") if entry.kind == "cut"
+    )
+    assert mentions(dead_letter_note, "2 dead letters", "redrive dead list --destination job")
+    assert mentions(replay_note, "2 replays", "redrive plan list")

@@ -14,8 +14,8 @@ from typing import Any, assert_type, cast
 import pytest
 import sqlalchemy
 from tests.acceptance.cli_rig import ok
-from tests.acceptance.console_rig import HOUR, SECOND, Night, night
-from tests.contract.reads_support import LEDGERS, place
+from tests.acceptance.console_rig import HOUR, SECOND, ConsoleRig, console_rig
+from tests.contract.reads_support import LEDGERS, ledger_location
 
 from redrive import UNIQUE, Context, Policy, Redrive, RetentionRules, Retry, Snooze
 from redrive.api import Api
@@ -39,18 +39,20 @@ FORM = {"content-type": "application/x-www-form-urlencoded"}
 
 
 @pytest.fixture(params=LEDGERS)
-def here(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Night]:
-    with night(place(request, tmp_path)) as made:
-        monkeypatch.setenv("REDRIVE_LEDGER", made.desk.url)
+def scenario(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ConsoleRig]:
+    with console_rig(ledger_location(request, tmp_path)) as new_scenario:
+        monkeypatch.setenv("REDRIVE_LEDGER", new_scenario.desk.url)
         monkeypatch.setenv("REDRIVE_ENVIRONMENT", "test")
-        yield made
-        assert verify(made.desk.ledger).problems == ()
+        yield new_scenario
+        assert verify(new_scenario.desk.ledger).problems == ()
 
 
 @pytest.fixture
-def app(here: Night) -> Iterator[Redrive]:
-    with Redrive(here.desk.url, environment="test", clock=here.desk.clock, max_payload_bytes=100) as made:
-        yield made
+def app(scenario: ConsoleRig) -> Iterator[Redrive]:
+    with Redrive(
+        scenario.desk.url, environment="test", clock=scenario.desk.clock, max_payload_bytes=100
+    ) as application:
+        yield application
 
 
 def enqueue(app: Redrive, payload: Any = 0, handler: str = "job") -> str:
@@ -67,12 +69,14 @@ def succeed(app: Redrive, worker: int, lease: Lease, result: EncodedResult) -> C
     return asyncio.run(app.ledger.close_attempts(worker, [closing]))[0]
 
 
-def expire(here: Night) -> None:
-    here.desk.pass_time(61 * SECOND)
-    assert asyncio.run(here.desk.ledger.reap(1, [0.5], ROUTES)).expired_leases == 1
+def expire(scenario: ConsoleRig) -> None:
+    scenario.desk.pass_time(61 * SECOND)
+    assert asyncio.run(scenario.desk.ledger.reap(1, [0.5], ROUTES)).expired_leases == 1
 
 
-def test_results_are_stored_unless_none_or_disabled_and_deleted_by_retention(here: Night, app: Redrive) -> None:
+def test_results_are_stored_unless_none_or_disabled_and_deleted_by_retention(
+    scenario: ConsoleRig, app: Redrive
+) -> None:
     values = [0, False, "", "é\0", "x" * 98, {"sent_at": [1.5, None]}, None]
 
     @app.handler("job", store_result=True)
@@ -83,12 +87,12 @@ def test_results_are_stored_unless_none_or_disabled_and_deleted_by_retention(her
     app.handler("plain")(lambda ctx, payload: "discarded")
     ids = [*(enqueue(app, index) for index in range(len(values))), enqueue(app, handler="plain")]
     app.run(burst=True)
-    assert [app.results.wait(one, 0) for one in ids] == [*values, None]
+    assert [app.results.wait(delivery_id, 0) for delivery_id in ids] == [*values, None]
     counts = "SELECT (SELECT count(*) FROM @job_result), (SELECT count(*) FROM @job_progress)"
-    assert here.desk.ask(counts) == [(6, 7)]
-    here.desk.pass_time(72 * HOUR)
+    assert scenario.desk.ask(counts) == [(6, 7)]
+    scenario.desk.pass_time(72 * HOUR)
     purge(app.ledger, RetentionRules.parse({"delivered": "1d"}))
-    assert here.desk.ask(counts) == [(0, 0)]
+    assert scenario.desk.ask(counts) == [(0, 0)]
     with pytest.raises(NotFound):
         app.results.wait(ids[0])
 
@@ -99,10 +103,10 @@ def test_a_result_that_cannot_be_stored_does_not_repeat_the_job(app: Redrive) ->
     app.handler("job", store_result=True)(lambda ctx, index: values[index])
     ids = [enqueue(app, index) for index in range(len(values))]
     app.run(burst=True)
-    for one in ids:
-        assert [attempt.outcome for attempt in app.operations.attempts(one)] == ["delivered"]
+    for delivery_id in ids:
+        assert [attempt.outcome for attempt in app.operations.attempts(delivery_id)] == ["delivered"]
         with pytest.raises(ResultUnavailable):
-            app.results.wait(one)
+            app.results.wait(delivery_id)
 
 
 @pytest.mark.promise("job-result")
@@ -126,26 +130,26 @@ def test_outcome_and_result_commit_together_and_only_once(
     assert app.results.wait(job) == 1
 
 
-def test_a_late_success_keeps_its_result(here: Night, app: Redrive) -> None:
+def test_a_late_success_keeps_its_result(scenario: ConsoleRig, app: Redrive) -> None:
     app.handler("job")(print)
     job, held = enqueue(app), claim(app)
-    expire(here)
+    expire(scenario)
     assert succeed(app, *held, EncodedResult("1")) is CompletionStatus.LATE_ACCEPTED
     assert app.results.wait(job) == 1
 
 
-def test_a_superseded_attempt_stores_neither_progress_nor_result(here: Night, app: Redrive) -> None:
-    def report(lease: Lease, done: int) -> JobProgress | None:
-        writer.report(lease, JobProgress(done, None, ""))
+def test_a_superseded_attempt_stores_neither_progress_nor_result(scenario: ConsoleRig, app: Redrive) -> None:
+    def report(lease: Lease, completed: int) -> JobProgress | None:
+        writer.report(lease, JobProgress(completed, None, ""))
         asyncio.run(writer.flush(lease))
         return app.operations.progress(job)
 
     app.handler("job")(print)
     job, (worker, old), writer = enqueue(app), claim(app), ProgressWriter(lambda: app.ledger)
     assert str(report(old, 1)) == "1"
-    expire(here)
+    expire(scenario)
     assert str(report(old, 2)) == "1"
-    here.desk.pass_time(HOUR)
+    scenario.desk.pass_time(HOUR)
     (new,) = asyncio.run(app.ledger.claim(worker, ROUTES, LaneDemand(1), SECOND, solo=True)).leases
     assert report(old, 3) is None
     assert str(report(new, 4)) == str(report(old, 5)) == "4"
@@ -165,7 +169,7 @@ def test_close_in_stores_the_result_in_the_handlers_transaction(app: Redrive) ->
 
     ids = [enqueue(app, fails) for fails in (False, True)]
     app.run(burst=True)
-    assert [app.operations.result(one).value for one in ids] == [7, None]
+    assert [app.operations.result(delivery_id).value for delivery_id in ids] == [7, None]
 
 
 def test_waiting_reports_timeouts_dead_letters_and_cancellations(app: Redrive) -> None:
@@ -190,63 +194,63 @@ def test_waiting_reports_timeouts_dead_letters_and_cancellations(app: Redrive) -
 
 @pytest.mark.full_except("sqlite")
 def test_result_needs_the_operator_role_and_each_view_is_audited(
-    here: Night, app: Redrive, request: pytest.FixtureRequest
+    scenario: ConsoleRig, app: Redrive, request: pytest.FixtureRequest
 ) -> None:
     value = {"note": "<b>private", "sent_at": 5}
     app.handler("job", store_result=True)(lambda ctx, payload: ctx.progress(1, 4, "<i>rows") or value)
     job = enqueue(app)
     app.run(burst=True)
-    server, path = AsgiServer(Api(here.app), "127.0.0.1", 0, only=True), f"/deliveries/{job}"
+    server, path = AsgiServer(Api(scenario.app), "127.0.0.1", 0, only=True), f"/deliveries/{job}"
     request.addfinalizer(server.close)
     for role, tenant, error in ((Role.VIEWER, "acme", Forbidden), (Role.ADMIN, "zoe", NotFound)):
-        response = here.browser(f"web-{tenant}", role, [tenant]).post(f"{path}/result", headers=FORM)
+        response = scenario.browser(f"web-{tenant}", role, [tenant]).post(f"{path}/result", headers=FORM)
         assert response.status_code == error.http_status
-        with Client(server.address, here.token(tenant, role, [tenant])) as client, pytest.raises(error):
+        with Client(server.address, scenario.token(tenant, role, [tenant])) as client, pytest.raises(error):
             client.operations.result(job)
-    with Client(server.address, here.token("other", Role.ADMIN, ["zoe"])) as client, pytest.raises(NotFound):
+    with Client(server.address, scenario.token("other", Role.ADMIN, ["zoe"])) as client, pytest.raises(NotFound):
         client.operations.progress(job)
-    browser = here.browser("grace", Role.OPERATOR, ["acme"])
+    browser = scenario.browser("grace", Role.OPERATOR, ["acme"])
     page = browser.get(path).text
     assert "private" not in page
     assert f"{path}/result" in page
     assert "(25%): &lt;i&gt;rows" in page
     assert "&lt;b&gt;private" in browser.post(f"{path}/result", headers=FORM).text
-    with Client(server.address, here.token("ada", Role.OPERATOR)) as client:
+    with Client(server.address, scenario.token("ada", Role.OPERATOR)) as client:
         assert client.operations.result(job).value == value
         assert client.operations.progress(job) == JobProgress(1, 4, "<i>rows")
     assert ok("delivery", "show", job, "--result", "-o", "json").json["value"] == value
-    views = here.desk.ask("SELECT source FROM @audit WHERE action = 'delivery.result_viewed' ORDER BY audit")
+    views = scenario.desk.ask("SELECT source FROM @audit WHERE action = 'delivery.result_viewed' ORDER BY audit")
     assert views == [("console",), ("api",), ("cli",)]
 
 
 def test_progress_is_throttled_and_visible_while_the_job_runs(app: Redrive) -> None:
     @app.handler("job", store_result=True, timeout=60)
     async def job(ctx: Context, payload: None) -> list[float]:
-        started, seen = time.monotonic(), set()
-        for done in range(50):
-            ctx.progress(done)
-            seen.add(app.operations.progress(ctx.delivery_id))
+        started, observed = time.monotonic(), set()
+        for completed in range(50):
+            ctx.progress(completed)
+            observed.add(app.operations.progress(ctx.delivery_id))
         while str(app.operations.progress(ctx.delivery_id)) != "49":
             await asyncio.sleep(0.05)
         ctx.progress(50, 50, "\0\ud800" + "x" * 500)
-        return [len(seen - {None}), time.monotonic() - started]
+        return [len(observed - {None}), time.monotonic() - started]
 
-    one = enqueue(app)
+    delivery_id = enqueue(app)
     app.run(burst=True)
-    writes, seconds = app.results.wait(one, 0)
+    writes, seconds = app.results.wait(delivery_id, 0)
     assert writes <= seconds
-    assert app.operations.progress(one) == JobProgress(50, 50, "  " + "x" * 198)
+    assert app.operations.progress(delivery_id) == JobProgress(50, 50, "  " + "x" * 198)
 
 
 @pytest.mark.parametrize("count", [-1, 0.5, "1", 2**63])
 def test_progress_counts_must_be_storable_integers(count: Any) -> None:
-    for done, total in ((count, None), (0, count)):
+    for completed, total in ((count, None), (0, count)):
         with pytest.raises(InvalidInput):
-            check_progress(done, total, "")
+            check_progress(completed, total, "")
 
 
 @pytest.mark.promise("snooze")
-def test_snooze_waits_exactly_uses_no_attempt_and_ends_at_max_age(here: Night, app: Redrive) -> None:
+def test_snooze_waits_exactly_uses_no_attempt_and_ends_at_max_age(scenario: ConsoleRig, app: Redrive) -> None:
     policy = Policy(max_attempts=1, max_age=49 * HOUR, retry_after_cap=HOUR, count_throttled=True)
     app.handler("job", policy=policy)(lambda ctx, payload: Snooze("2h"))
     job = app.enqueue("job", 0, key=1, destination="crm").delivery_id
@@ -255,7 +259,7 @@ def test_snooze_waits_exactly_uses_no_attempt_and_ends_at_max_age(here: Night, a
         view = app.operations.show(job)
         assert (view.disposition, view.attempt, view.ambiguous) == ("waiting", 0, False)
         assert view.available_at - app.operations.attempts(job)[-1].ended_at == 2 * HOUR
-        here.desk.pass_time(2 * HOUR)
+        scenario.desk.pass_time(2 * HOUR)
     app.run(burst=True)
     assert [letter.cause for letter in app.operations.dead_letters().items] == ["age_exhausted"]
     assert speaks(outcome_of(Snooze(1))) is None  # the circuit breaker ignores it
@@ -274,9 +278,9 @@ def test_a_running_job_sees_its_cancellation(app: Redrive, is_async: bool) -> No
             await asyncio.sleep(0.05)
         raise Retry
 
-    one = enqueue(app)
+    delivery_id = enqueue(app)
     app.run(burst=True)
-    view = app.operations.show(one)
+    view = app.operations.show(delivery_id)
     assert (view.disposition, view.last_category) == ("cancelled", "retry_requested")
 
 
@@ -318,6 +322,6 @@ def test_a_task_result_is_restored_from_its_annotation() -> None:
         assert assert_type(job.result(timeout=10), Receipt) == expected
         assert asyncio.run(charge.job(job.delivery_id).result_async()) == expected
         assert untyped.enqueue().result() == {"rows": 1}
-        for other in (count.enqueue("many"), count.job(job.delivery_id), unstored.enqueue()):
+        for unavailable_job in (count.enqueue("many"), count.job(job.delivery_id), unstored.enqueue()):
             with pytest.raises(ResultUnavailable):
-                other.result()
+                unavailable_job.result()

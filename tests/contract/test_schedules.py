@@ -12,7 +12,7 @@ from itertools import takewhile
 from typing import Any
 
 import pytest
-from tests.contract.reads_support import LEDGERS, OK, POLICY, REFUSED, Desk, place
+from tests.contract.reads_support import LEDGERS, OK, POLICY, REFUSED, LedgerHarness, ledger_location
 
 from redrive.domain.actor import Actor, Role
 from redrive.domain.delivery import NewDelivery
@@ -36,29 +36,31 @@ from redrive.scheduling.schedules import Schedules
 
 HOURLY = build("report", cron="0 * * * *", handler="job")
 """The desk begins at 08:00:00Z."""
-FORMS = (("0 * * * *", "latest"), ("*/20 * * * *", "all"), ("30 1,13 * * *", "skip"))
-KEPT = replace(POLICY, max_age=3650 * DAY)
+SCHEDULE_VARIANTS = (("0 * * * *", "latest"), ("*/20 * * * *", "all"), ("30 1,13 * * *", "skip"))
+LONG_LIVED = replace(POLICY, max_age=3650 * DAY)
 """What waits does not expire."""
 SWEEPS = (("sweep", 1), ("cleanup", 1))
 
 
-class Office(Desk):
+class ScheduleHarness(LedgerHarness):
     """A desk whose worker has schedules."""
 
     def deliver(self, schedule: Schedule, due: int) -> NewDelivery:
-        return self.item(f"{schedule.name}:{instant(due)}", handler=schedule.handler, available_at=due, policy=KEPT)
+        return self.item(
+            f"{schedule.name}:{instant(due)}", handler=schedule.handler, available_at=due, policy=LONG_LIVED
+        )
 
-    def scheduler(self, *known: Schedule, worker: int | None = None, ledger: Any = None) -> Scheduler:
+    def scheduler(self, *definitions: Schedule, worker: int | None = None, ledger: Any = None) -> Scheduler:
         number = self.worker if worker is None else worker
-        return Scheduler(ledger or self.ledger, known, self.deliver, lambda: number)
+        return Scheduler(ledger or self.ledger, definitions, self.deliver, lambda: number)
 
-    def tick(self, *known: Schedule, worker: int | None = None) -> None:
-        self.scheduler(*known, worker=worker).tick(threading.Event())
+    def tick(self, *definitions: Schedule, worker: int | None = None) -> None:
+        self.scheduler(*definitions, worker=worker).tick(threading.Event())
 
     def rows(self) -> list[str]:
         """What was decided, as ``09:00 run``."""
-        found = self.ask("SELECT due_at, decision FROM @job_occurrence ORDER BY schedule, due_at")
-        return [f"{datetime.fromtimestamp(at / 1e6, UTC):%H:%M} {decision}" for at, decision in found]
+        occurrences = self.ask("SELECT due_at, decision FROM @job_occurrence ORDER BY schedule, due_at")
+        return [f"{datetime.fromtimestamp(at / 1e6, UTC):%H:%M} {decision}" for at, decision in occurrences]
 
     def work(self) -> int:
         """Do all that may start; how much that was."""
@@ -69,64 +71,67 @@ class Office(Desk):
 
 
 @pytest.fixture(params=LEDGERS)
-def desk(request: pytest.FixtureRequest, tmp_path: Any) -> Iterator[Office]:
-    office = Office(place(request, tmp_path))
+def harness(request: pytest.FixtureRequest, tmp_path: Any) -> Iterator[ScheduleHarness]:
+    schedule_harness = ScheduleHarness(ledger_location(request, tmp_path))
     try:
-        yield office
-        report = verify(office.ledger)
+        yield schedule_harness
+        report = verify(schedule_harness.ledger)
         assert report.ok, report.problems
     finally:
-        office.close()
+        schedule_harness.close()
 
 
 @pytest.mark.promise("schedule-once")
-def test_each_due_time_is_one_delivery_named_by_its_nominal_instant(desk: Office) -> None:
-    desk.tick(HOURLY)
-    assert desk.rows() == [], "nothing is due that came before the schedule"
+def test_each_due_time_is_one_delivery_named_by_its_nominal_instant(harness: ScheduleHarness) -> None:
+    harness.tick(HOURLY)
+    assert harness.rows() == [], "nothing is due that came before the schedule"
     for _ in range(3):
-        desk.pass_time(HOUR)
+        harness.pass_time(HOUR)
         for _ in range(2):
-            desk.tick(HOURLY)
-        assert desk.work() == 1
-    assert desk.rows() == ["09:00 run", "10:00 run", "11:00 run"]
-    keys = [key for (key,) in desk.ask("SELECT key FROM @delivery ORDER BY seq")]
+            harness.tick(HOURLY)
+        assert harness.work() == 1
+    assert harness.rows() == ["09:00 run", "10:00 run", "11:00 run"]
+    keys = [key for (key,) in harness.ask("SELECT key FROM @delivery ORDER BY seq")]
     assert keys == [f"report:2027-01-15T{hour:02}:00Z" for hour in (9, 10, 11)]
 
 
 @pytest.mark.promise("schedule-once")
 @pytest.mark.full_except("sqlite")
-def test_any_number_of_schedulers_at_once_make_one_delivery(desk: Office) -> None:
-    known = [build(f"s{n}", every="1m", handler="job", overlap="allow", catch_up="all") for n in range(3)]
-    desk.tick(*known)
-    ledgers = [open_ledger(desk.url, "test", desk.clock) for _ in range(4)]
+def test_any_number_of_schedulers_at_once_make_one_delivery(harness: ScheduleHarness) -> None:
+    definitions = [build(f"s{n}", every="1m", handler="job", overlap="allow", catch_up="all") for n in range(3)]
+    harness.tick(*definitions)
+    ledgers = [open_ledger(harness.url, "test", harness.clock) for _ in range(4)]
     try:
         with ThreadPoolExecutor(4) as pool:
             for _ in range(5):
-                desk.pass_time(2 * MINUTE)
-                looks = [pool.submit(desk.scheduler(*known, ledger=one).tick, threading.Event()) for one in ledgers]
-                for look in looks:
-                    look.result()
+                harness.pass_time(2 * MINUTE)
+                ticks = [
+                    pool.submit(harness.scheduler(*definitions, ledger=scheduler_ledger).tick, threading.Event())
+                    for scheduler_ledger in ledgers
+                ]
+                for tick in ticks:
+                    tick.result()
     finally:
         for ledger in ledgers:
             ledger.close()
-    assert desk.ask("SELECT count(*), count(DISTINCT seq) FROM @job_occurrence WHERE decision = 'run'") == [(30, 30)]
-    assert desk.ask("SELECT count(*), sum(duplicates) FROM @delivery LEFT JOIN @repeat_count USING (seq)") in (
+    assert harness.ask("SELECT count(*), count(DISTINCT seq) FROM @job_occurrence WHERE decision = 'run'") == [(30, 30)]
+    assert harness.ask("SELECT count(*), sum(duplicates) FROM @delivery LEFT JOIN @repeat_count USING (seq)") in (
         [(30, None)],
         [(30, 0)],
     )
 
 
 @pytest.mark.promise("schedule-edit")
-def test_an_edit_never_runs_the_past_and_says_so(desk: Office) -> None:
-    desk.tick(HOURLY)
-    desk.pass_time(2 * HOUR + MINUTE)
-    often = build("report", every="10m", handler="job")
-    desk.tick(often)
-    desk.tick(often)
-    assert desk.rows() == ["09:00 edited", "10:00 edited"]
-    desk.pass_time(10 * MINUTE)
-    desk.tick(often)
-    assert desk.rows()[2:] == ["10:10 run"]
+def test_editing_a_schedule_records_past_due_times_without_running_them(harness: ScheduleHarness) -> None:
+    harness.tick(HOURLY)
+    harness.pass_time(2 * HOUR + MINUTE)
+    frequent = build("report", every="10m", handler="job")
+    harness.tick(frequent)
+    harness.tick(frequent)
+    assert harness.rows() == ["09:00 edited", "10:00 edited"]
+    harness.pass_time(10 * MINUTE)
+    harness.tick(frequent)
+    assert harness.rows()[2:] == ["10:10 run"]
 
 
 @pytest.mark.promise("schedule-edit")
@@ -140,82 +145,87 @@ def test_an_edit_never_runs_the_past_and_says_so(desk: Office) -> None:
     ids=["its application", "another application", "a worker that had hardly begun"],
 )
 @pytest.mark.full_except("sqlite")
-def test_a_schedule_that_is_put_back_does_not_run_what_was_due_without_it(
-    desk: Office, routes: str, life: int, before: str
+def test_restored_schedule_does_not_run_times_due_while_it_was_removed(
+    harness: ScheduleHarness, routes: str, life: int, before: str
 ) -> None:
     stop = "UPDATE @worker SET stopped_at = ?, seen_at = ? WHERE worker = ?"
-    desk.tick(HOURLY)
-    desk.change(stop, desk.now, desk.now, desk.worker)
-    desk.pass_time(3 * HOUR + MINUTE - life)
-    without = desk.register("w2", routes)
-    desk.pass_time(life)
-    desk.change(stop, desk.now, desk.now, without)
-    desk.tick(HOURLY, worker=desk.register("w3"))
-    ran = [] if before == "edited" else ["11:00 run"]
-    assert desk.rows() == ["09:00 " + before, "10:00 " + before, *(ran or ["11:00 edited"])]
-    assert desk.work() == len(ran)
-    desk.pass_time(HOUR)
-    desk.tick(HOURLY, worker=desk.register("w4"))
-    assert desk.rows()[3:] == ["12:00 run"]
+    harness.tick(HOURLY)
+    harness.change(stop, harness.now, harness.now, harness.worker)
+    harness.pass_time(3 * HOUR + MINUTE - life)
+    worker_without_schedule = harness.register("w2", routes)
+    harness.pass_time(life)
+    harness.change(stop, harness.now, harness.now, worker_without_schedule)
+    harness.tick(HOURLY, worker=harness.register("w3"))
+    expected_runs = [] if before == "edited" else ["11:00 run"]
+    assert harness.rows() == ["09:00 " + before, "10:00 " + before, *(expected_runs or ["11:00 edited"])]
+    assert harness.work() == len(expected_runs)
+    harness.pass_time(HOUR)
+    harness.tick(HOURLY, worker=harness.register("w4"))
+    assert harness.rows()[3:] == ["12:00 run"]
 
 
 @pytest.mark.promise("schedule-edit", "schedule-pause")
-@pytest.mark.parametrize("is_back", [True, False], ids=["put back, then resumed", "resumed, then put back"])
+@pytest.mark.parametrize("restored_first", [True, False], ids=["put back, then resumed", "resumed, then put back"])
 @pytest.mark.full_except("sqlite")
-def test_nor_does_it_after_a_pause(desk: Office, is_back: bool) -> None:
+def test_restored_schedule_does_not_catch_up_after_a_pause(harness: ScheduleHarness, restored_first: bool) -> None:
     stop = "UPDATE @worker SET stopped_at = ?, seen_at = ? WHERE worker = ?"
-    known = Schedules(desk.ledger, {"report": HOURLY})
-    desk.tick(HOURLY)
-    desk.change(stop, desk.now, desk.now, desk.worker)
-    without = desk.register("w2", '[["job",1]]')
-    desk.pass_time(4 * HOUR + 30 * MINUTE)
-    known.pause("report", reason="audit")
-    desk.pass_time(HOUR)
-    desk.change(stop, desk.now, desk.now, without)
-    back = desk.register("w3")
-    if is_back:
-        desk.tick(HOURLY, worker=back)
-    known.resume("report")
-    desk.tick(HOURLY, worker=back)
-    assert (len(desk.rows()), desk.work()) == (5, 0)
+    schedules = Schedules(harness.ledger, {"report": HOURLY})
+    harness.tick(HOURLY)
+    harness.change(stop, harness.now, harness.now, harness.worker)
+    worker_without_schedule = harness.register("w2", '[["job",1]]')
+    harness.pass_time(4 * HOUR + 30 * MINUTE)
+    schedules.pause("report", reason="audit")
+    harness.pass_time(HOUR)
+    harness.change(stop, harness.now, harness.now, worker_without_schedule)
+    restored_worker = harness.register("w3")
+    if restored_first:
+        harness.tick(HOURLY, worker=restored_worker)
+    schedules.resume("report")
+    harness.tick(HOURLY, worker=restored_worker)
+    assert (len(harness.rows()), harness.work()) == (5, 0)
 
 
 @pytest.mark.promise("schedule-edit")
-@pytest.mark.parametrize("own", ['["invoice",1],', ""], ids=["with a handler of its own", "with cleanup alone"])
-def test_another_application_that_cleans_up_too_does_not_count_as_its_own_without_the_schedule(
-    desk: Office, own: str
+@pytest.mark.parametrize("own_routes", ['["invoice",1],', ""], ids=["with a handler of its own", "with cleanup alone"])
+def test_another_apps_cleanup_worker_does_not_count_as_removing_the_schedule(
+    harness: ScheduleHarness, own_routes: str
 ) -> None:
-    others = '["cleanup",1],["sweep",1],["webhook",1]]'
+    shared_routes = '["cleanup",1],["sweep",1],["webhook",1]]'
     nightly = build("nightly", cron="0 * * * *", handler="sweep")
-    before, beside = desk.register("a1", f"[{own}{others}"), desk.register("b1", f"[{others}")
-    desk.tick(nightly, worker=before)
-    desk.pass_time(HOUR - 30 * SECOND)
-    desk.change("UPDATE @worker SET stopped_at = ?, seen_at = ? WHERE worker = ?", desk.now, desk.now, before)
-    desk.pass_time(70 * SECOND)
-    desk.change("UPDATE @worker SET seen_at = ? WHERE worker = ?", desk.now, beside)
-    desk.tick(nightly, worker=desk.register("a2", f"[{own}{others}"))
-    assert desk.rows() == ["09:00 run"]
+    old_worker, other_app_worker = (
+        harness.register("a1", f"[{own_routes}{shared_routes}"),
+        harness.register("b1", f"[{shared_routes}"),
+    )
+    harness.tick(nightly, worker=old_worker)
+    harness.pass_time(HOUR - 30 * SECOND)
+    harness.change(
+        "UPDATE @worker SET stopped_at = ?, seen_at = ? WHERE worker = ?", harness.now, harness.now, old_worker
+    )
+    harness.pass_time(70 * SECOND)
+    harness.change("UPDATE @worker SET seen_at = ? WHERE worker = ?", harness.now, other_app_worker)
+    harness.tick(nightly, worker=harness.register("a2", f"[{own_routes}{shared_routes}"))
+    assert harness.rows() == ["09:00 run"]
 
 
-def test_o20_while_a_deploy_goes_on_the_youngest_live_worker_says_when(desk: Office) -> None:
-    often = build("report", every="10m", handler="job", overlap="allow")
-    younger = desk.register("w2")
+def test_o20_newest_live_worker_defines_the_timing_during_a_deploy(harness: ScheduleHarness) -> None:
+    frequent = build("report", every="10m", handler="job", overlap="allow")
+    younger = harness.register("w2")
     timing = "SELECT timing, worker FROM @job_schedule"
-    desk.tick(HOURLY)
-    desk.tick(often, worker=younger)
-    for known, worker in ((HOURLY, desk.worker), (often, younger), (HOURLY, desk.worker)):
-        desk.tick(known, worker=worker)
-        assert desk.ask(timing) == [("every 10m", younger)]
-    youngest = desk.register("w3")
-    desk.tick(often, worker=youngest)
-    desk.change("UPDATE @worker SET stopped_at = seen_at WHERE worker = ?", youngest)
-    desk.tick(HOURLY)
-    assert desk.ask(timing) == [("every 10m", youngest)], "others that say the same have time to take its place"
-    desk.tick(often, worker=younger)
-    assert desk.ask(timing) == [("every 10m", younger)]
-    desk.pass_time(5 * MINUTE)
-    desk.tick(HOURLY)
-    assert desk.ask(timing) == [("0 * * * *", desk.worker)], "nobody is left who says otherwise"
+    harness.tick(HOURLY)
+    harness.tick(frequent, worker=younger)
+    for definition, worker in ((HOURLY, harness.worker), (frequent, younger), (HOURLY, harness.worker)):
+        harness.tick(definition, worker=worker)
+        assert harness.ask(timing) == [("every 10m", younger)]
+    youngest = harness.register("w3")
+    harness.tick(frequent, worker=youngest)
+    harness.change("UPDATE @worker SET stopped_at = seen_at WHERE worker = ?", youngest)
+    harness.tick(HOURLY)
+    assert harness.ask(timing) == [("every 10m", youngest)], "others that say the same have time to take its place"
+    harness.tick(frequent, worker=younger)
+    assert harness.ask(timing) == [("every 10m", younger)]
+    harness.pass_time(5 * MINUTE)
+    harness.tick(HOURLY)
+    assert harness.ask(timing) == [("0 * * * *", harness.worker)], "nobody is left who says otherwise"
 
 
 @pytest.mark.promise("schedule-catch-up")
@@ -229,133 +239,137 @@ def test_o20_while_a_deploy_goes_on_the_youngest_live_worker_says_when(desk: Off
     ids=["latest", "all", "skip"],
 )
 @pytest.mark.full_except("postgres-latest", "sqlite-skip")
-def test_after_an_outage_every_due_time_has_its_row(desk: Office, options: Any, expected: dict[str, int]) -> None:
+def test_after_an_outage_every_due_time_has_its_row(
+    harness: ScheduleHarness, options: Any, expected: dict[str, int]
+) -> None:
     minutely = build("report", cron="* * * * *", handler="job", **options)
-    desk.tick(minutely)
-    desk.pass_time(DAY + 277 * MINUTE)
-    desk.tick(minutely)
-    assert dict(desk.ask("SELECT decision, count(*) FROM @job_occurrence GROUP BY decision")) == expected
-    assert desk.work() == min(expected["run"], 100)
+    harness.tick(minutely)
+    harness.pass_time(DAY + 277 * MINUTE)
+    harness.tick(minutely)
+    assert dict(harness.ask("SELECT decision, count(*) FROM @job_occurrence GROUP BY decision")) == expected
+    assert harness.work() == min(expected["run"], 100)
 
 
 @pytest.mark.promise("schedule-overlap")
-def test_what_is_due_while_a_run_goes_on_waits_for_its_end(desk: Office) -> None:
-    desk.tick(HOURLY)
-    desk.pass_time(HOUR)
-    desk.tick(HOURLY)
-    (lease,) = desk.reserve(1, DAY)
-    desk.pass_time(2 * HOUR)
-    desk.tick(HOURLY)
-    assert "11:00 run" not in desk.rows()
-    desk.end(lease, OK)
-    desk.tick(HOURLY)
-    assert desk.rows() == ["09:00 run", "10:00 superseded", "11:00 run"]
+def test_due_run_waits_for_the_previous_run_to_end(harness: ScheduleHarness) -> None:
+    harness.tick(HOURLY)
+    harness.pass_time(HOUR)
+    harness.tick(HOURLY)
+    (lease,) = harness.reserve(1, DAY)
+    harness.pass_time(2 * HOUR)
+    harness.tick(HOURLY)
+    assert "11:00 run" not in harness.rows()
+    harness.end(lease, OK)
+    harness.tick(HOURLY)
+    assert harness.rows() == ["09:00 run", "10:00 superseded", "11:00 run"]
 
 
 @pytest.mark.promise("schedule-overlap")
-@pytest.mark.parametrize(("overlap", "decided"), [("skip", "overlap_skipped"), ("allow", "run")])
-def test_what_is_due_while_a_run_goes_on_is_skipped_or_runs_beside_it(desk: Office, overlap: str, decided: str) -> None:
+@pytest.mark.parametrize(("overlap", "decision"), [("skip", "overlap_skipped"), ("allow", "run")])
+def test_overlapping_run_is_skipped_or_allowed_as_configured(
+    harness: ScheduleHarness, overlap: str, decision: str
+) -> None:
     hourly = build("report", cron="0 * * * *", handler="job", overlap=overlap)
-    desk.tick(hourly)
-    desk.pass_time(HOUR)
-    desk.tick(hourly)
-    (lease,) = desk.reserve(1, DAY)
-    desk.pass_time(HOUR)
-    desk.tick(hourly)
-    assert desk.rows() == ["09:00 run", f"10:00 {decided}"]
-    desk.end(lease, OK)
-    desk.pass_time(HOUR)
-    desk.tick(hourly)
-    assert desk.rows()[2:] == ["11:00 run"]
+    harness.tick(hourly)
+    harness.pass_time(HOUR)
+    harness.tick(hourly)
+    (lease,) = harness.reserve(1, DAY)
+    harness.pass_time(HOUR)
+    harness.tick(hourly)
+    assert harness.rows() == ["09:00 run", f"10:00 {decision}"]
+    harness.end(lease, OK)
+    harness.pass_time(HOUR)
+    harness.tick(hourly)
+    assert harness.rows()[2:] == ["11:00 run"]
 
 
 @pytest.mark.promise("schedule-overlap")
-def test_a_run_that_began_a_sweep_goes_on_until_the_sweep_is_done(desk: Office) -> None:
-    whole = desk.deliver
-    desk.deliver = lambda *due: whole(*due)._replace(destination="notes")  # type: ignore[method-assign]
+def test_run_that_starts_a_sweep_lasts_until_the_sweep_finishes(harness: ScheduleHarness) -> None:
+    original_deliver = harness.deliver
+    harness.deliver = lambda *due: original_deliver(*due)._replace(destination="notes")  # type: ignore[method-assign]
     hourly = build("notes", cron="0 * * * *", handler="sweep")
-    desk.tick(hourly)
-    desk.pass_time(HOUR)
-    desk.tick(hourly)
-    (run,) = desk.reserve(routes=SWEEPS)
-    desk.enqueue("partition", handler="cleanup", destination="notes", policy=KEPT)
-    desk.enqueue("another policy's", handler="cleanup", destination="files", policy=KEPT)
-    desk.enqueue("a reminder that is no part of it", destination="notes", delay_us=30 * DAY, policy=KEPT)
-    desk.end(run, OK)
-    desk.pass_time(HOUR + 2 * MINUTE)
-    desk.tick(hourly)
-    (shown,) = Schedules(desk.ledger, {}).list()
-    assert (desk.rows(), shown.running, shown.trouble(desk.now)) == (["09:00 run"], True, None)
-    for lease in desk.reserve(2, routes=SWEEPS):
+    harness.tick(hourly)
+    harness.pass_time(HOUR)
+    harness.tick(hourly)
+    (run,) = harness.reserve(routes=SWEEPS)
+    harness.enqueue("partition", handler="cleanup", destination="notes", policy=LONG_LIVED)
+    harness.enqueue("another policy's", handler="cleanup", destination="files", policy=LONG_LIVED)
+    harness.enqueue("a reminder that is no part of it", destination="notes", delay_us=30 * DAY, policy=LONG_LIVED)
+    harness.end(run, OK)
+    harness.pass_time(HOUR + 2 * MINUTE)
+    harness.tick(hourly)
+    (view,) = Schedules(harness.ledger, {}).list()
+    assert (harness.rows(), view.running, view.trouble(harness.now)) == (["09:00 run"], True, None)
+    for lease in harness.reserve(2, routes=SWEEPS):
         if lease.destination == "notes":
-            desk.end(lease, OK)
-    desk.tick(hourly)
-    assert desk.rows() == ["09:00 run", "10:00 run"]
+            harness.end(lease, OK)
+    harness.tick(hourly)
+    assert harness.rows() == ["09:00 run", "10:00 run"]
 
 
 @pytest.mark.promise("schedule-overlap")
 @pytest.mark.parametrize("held", [False, True], ids=["paused", "held"])
 @pytest.mark.full_except("sqlite")
-def test_a_tenant_that_has_to_wait_keeps_back_no_sweep_of_the_others(desk: Office, held: bool) -> None:
-    whole = desk.deliver
-    desk.deliver = lambda *due: whole(*due)._replace(destination="notes")  # type: ignore[method-assign]
+def test_paused_or_held_tenant_does_not_block_the_next_sweep(harness: ScheduleHarness, held: bool) -> None:
+    original_deliver = harness.deliver
+    harness.deliver = lambda *due: original_deliver(*due)._replace(destination="notes")  # type: ignore[method-assign]
     hourly = build("notes", cron="0 * * * *", handler="sweep")
-    desk.tick(hourly)
-    desk.pass_time(HOUR)
-    desk.tick(hourly)
-    (run,) = desk.reserve(routes=SWEEPS)
+    harness.tick(hourly)
+    harness.pass_time(HOUR)
+    harness.tick(hourly)
+    (run,) = harness.reserve(routes=SWEEPS)
     for tenant in ("beta", "gamma"):
-        desk.enqueue("partition", handler="cleanup", destination="notes", tenant=tenant, policy=KEPT)
-    desk.end(run, OK)
-    (lease,) = desk.reserve(1, DAY, SWEEPS)
-    ((waits, tenant),) = desk.ask(
+        harness.enqueue("partition", handler="cleanup", destination="notes", tenant=tenant, policy=LONG_LIVED)
+    harness.end(run, OK)
+    (lease,) = harness.reserve(1, DAY, SWEEPS)
+    ((waiting_id, tenant),) = harness.ask(
         "SELECT d.delivery_id, d.tenant FROM @delivery d JOIN @delivery_state s USING (seq) WHERE s.disposition = 0"
     )
     if held:
-        Pausing(desk.ledger).hold(to_text("dlv", bytes(waits)), reason="audit")
+        Pausing(harness.ledger).hold(to_text("dlv", bytes(waiting_id)), reason="audit")
     else:
-        Pausing(desk.ledger).pause(Gate(GateKind.TENANT, tenant), reason="audit")
-    desk.pass_time(HOUR)
-    desk.tick(hourly)
-    assert desk.rows() == ["09:00 run"], "what has begun goes on"
-    desk.end(lease, OK)
-    desk.tick(hourly)
-    assert desk.rows() == ["09:00 run", "10:00 run"]
+        Pausing(harness.ledger).pause(Gate(GateKind.TENANT, tenant), reason="audit")
+    harness.pass_time(HOUR)
+    harness.tick(hourly)
+    assert harness.rows() == ["09:00 run"], "what has begun goes on"
+    harness.end(lease, OK)
+    harness.tick(hourly)
+    assert harness.rows() == ["09:00 run", "10:00 run"]
 
 
-def test_jitter_moves_the_start_and_not_the_due_time(desk: Office) -> None:
-    spread = build("report", cron="0 * * * *", handler="job", jitter="10m")
-    desk.tick(spread)
+def test_jitter_moves_the_start_and_not_the_due_time(harness: ScheduleHarness) -> None:
+    jittered = build("report", cron="0 * * * *", handler="job", jitter="10m")
+    harness.tick(jittered)
     for _ in range(4):
-        desk.pass_time(HOUR - desk.now % HOUR)
-        desk.tick(spread)
-        assert desk.work() == 0, "it is due, and begins later"
-        desk.pass_time(10 * MINUTE)
-        assert desk.work() == 1
-    assert desk.rows() == ["09:00 run", "10:00 run", "11:00 run", "12:00 run"]
-    moved = desk.ask("SELECT s.available_at - o.due_at FROM @job_occurrence o JOIN @delivery_state s USING (seq)")
-    assert all(0 < late < 10 * MINUTE for (late,) in moved)
-    assert len(set(moved)) == 4
+        harness.pass_time(HOUR - harness.now % HOUR)
+        harness.tick(jittered)
+        assert harness.work() == 0, "it is due, and begins later"
+        harness.pass_time(10 * MINUTE)
+        assert harness.work() == 1
+    assert harness.rows() == ["09:00 run", "10:00 run", "11:00 run", "12:00 run"]
+    offsets = harness.ask("SELECT s.available_at - o.due_at FROM @job_occurrence o JOIN @delivery_state s USING (seq)")
+    assert all(0 < offset_us < 10 * MINUTE for (offset_us,) in offsets)
+    assert len(set(offsets)) == 4
 
 
-def test_one_bad_schedule_keeps_no_other(desk: Office) -> None:
+def test_failing_schedule_does_not_block_others(harness: ScheduleHarness) -> None:
     bad, good = build("a", cron="0 * * * *", handler="job"), build("b", cron="0 * * * *", handler="job")
-    desk.tick(bad, good)
-    desk.pass_time(HOUR)
-    whole = desk.deliver
+    harness.tick(bad, good)
+    harness.pass_time(HOUR)
+    original_deliver = harness.deliver
 
     def deliver(schedule: Schedule, due: int) -> NewDelivery:
         if schedule is bad:
             raise ZeroDivisionError("planted")
-        return whole(schedule, due)
+        return original_deliver(schedule, due)
 
-    desk.deliver = deliver  # type: ignore[method-assign]
+    harness.deliver = deliver  # type: ignore[method-assign]
     with pytest.raises(ZeroDivisionError):
-        desk.tick(bad, good)
-    assert desk.ask("SELECT schedule, decision FROM @job_occurrence") == [("b", "run")]
-    desk.deliver = whole  # type: ignore[method-assign]
-    desk.tick(bad, good)
-    assert desk.rows() == ["09:00 run", "09:00 run"]
+        harness.tick(bad, good)
+    assert harness.ask("SELECT schedule, decision FROM @job_occurrence") == [("b", "run")]
+    harness.deliver = original_deliver  # type: ignore[method-assign]
+    harness.tick(bad, good)
+    assert harness.rows() == ["09:00 run", "09:00 run"]
 
 
 # --- what somebody asks for --------------------------------------------------------------------------
@@ -366,352 +380,356 @@ def at(hour: int, minute: int = 0) -> datetime:
 
 
 @pytest.mark.promise("schedule-run-repeatable")
-def test_a_run_that_is_asked_for_again_and_again_is_one_run(desk: Office) -> None:
-    known = Schedules(desk.ledger, {"report": HOURLY})
-    assert known.run("report", at(3, 30), actor="ada").decision == "requested"
-    desk.tick(HOURLY)
-    assert known.run("report", at(3, 30)).disposition == "waiting"
-    assert desk.work() == 1
-    ran = known.run("report", at(3, 30), actor="bob")
-    assert (ran.decision, ran.disposition, ran.actor) == ("run", "delivered", "ada")
+def test_repeated_run_requests_create_one_run(harness: ScheduleHarness) -> None:
+    schedules = Schedules(harness.ledger, {"report": HOURLY})
+    assert schedules.run("report", at(3, 30), actor="ada").decision == "requested"
+    harness.tick(HOURLY)
+    assert schedules.run("report", at(3, 30)).disposition == "waiting"
+    assert harness.work() == 1
+    occurrence = schedules.run("report", at(3, 30), actor="bob")
+    assert (occurrence.decision, occurrence.disposition, occurrence.actor) == ("run", "delivered", "ada")
     for _ in range(2):
-        desk.tick(HOURLY)
-    assert desk.work() == 0
-    assert desk.ask("SELECT key FROM @delivery") == [("report:2027-01-15T03:30Z",)]
+        harness.tick(HOURLY)
+    assert harness.work() == 0
+    assert harness.ask("SELECT key FROM @delivery") == [("report:2027-01-15T03:30Z",)]
 
 
 @pytest.mark.promise("schedule-run-repeatable")
-def test_a_trigger_from_outside_and_the_schedule_itself_make_one_run(desk: Office) -> None:
-    desk.tick(HOURLY)
-    desk.pass_time(HOUR)
-    Schedules(desk.ledger, {}).run("report", at(9))
-    desk.tick(HOURLY)
-    desk.tick(HOURLY)
-    assert (desk.rows(), desk.work()) == (["09:00 run"], 1)
+def test_manual_trigger_and_schedule_create_one_run_for_the_same_time(harness: ScheduleHarness) -> None:
+    harness.tick(HOURLY)
+    harness.pass_time(HOUR)
+    Schedules(harness.ledger, {}).run("report", at(9))
+    harness.tick(HOURLY)
+    harness.tick(HOURLY)
+    assert (harness.rows(), harness.work()) == (["09:00 run"], 1)
 
 
-def test_from_any_language_on_postgresql(desk: Office) -> None:
-    if desk.dialect == "sqlite":
+def test_run_schedule_sql_function_triggers_a_run_on_postgresql(harness: ScheduleHarness) -> None:
+    if harness.dialect == "sqlite":
         assert "run_schedule" not in texts("sqlite")
         return
-    desk.tick(HOURLY)
+    harness.tick(HOURLY)
 
-    def ask(*values: Any) -> list[Any]:
+    def run_schedule(*values: Any) -> list[Any]:
         text = f"SELECT * FROM @run_schedule({', '.join('?' * len(values))})"
-        found: list[Any] = desk.ledger.transact_sync(lambda tx, now: tx.rows(desk.text(text), values))
-        return found
+        rows: list[Any] = harness.ledger.transact_sync(lambda tx, now: tx.rows(harness.text(text), values))
+        return rows
 
     moment = at(7, 15)
-    assert ask("report", moment) == ask("report", moment) == [("requested", None)]
-    desk.tick(HOURLY)
-    assert desk.work() == 1
-    ((decision, delivery),) = ask("report", moment)
+    assert run_schedule("report", moment) == run_schedule("report", moment) == [("requested", None)]
+    harness.tick(HOURLY)
+    assert harness.work() == 1
+    ((decision, delivery),) = run_schedule("report", moment)
     assert (decision, delivery[:4]) == ("run", "dlv_")
-    assert ask("report") == [("requested", None)]
-    for values, said in ((("nobody",), "no such schedule"), (("report", at(23)), "future")):
-        with pytest.raises(InvalidInput, match=said):
-            ask(*values)
+    assert run_schedule("report") == [("requested", None)]
+    for values, expected_error in ((("nobody",), "no such schedule"), (("report", at(23)), "future")):
+        with pytest.raises(InvalidInput, match=expected_error):
+            run_schedule(*values)
     with pytest.raises(EnvironmentMismatch):
-        ask("report", moment, "another")
+        run_schedule("report", moment, "another")
 
 
-def test_a_backfill_runs_what_did_not_run_one_after_the_other(desk: Office) -> None:
-    known = Schedules(desk.ledger, {"report": HOURLY})
-    desk.tick(HOURLY)
-    desk.pass_time(3 * HOUR)
-    desk.tick(HOURLY)
-    assert desk.rows() == ["09:00 superseded", "10:00 superseded", "11:00 run"]
-    assert known.backfill("report", at(8), at(12)) == 3, "08:00 was before the schedule"
-    assert known.backfill("report", at(8), at(12)) == 0
+def test_backfill_runs_missed_times_sequentially(harness: ScheduleHarness) -> None:
+    schedules = Schedules(harness.ledger, {"report": HOURLY})
+    harness.tick(HOURLY)
+    harness.pass_time(3 * HOUR)
+    harness.tick(HOURLY)
+    assert harness.rows() == ["09:00 superseded", "10:00 superseded", "11:00 run"]
+    assert schedules.backfill("report", at(8), at(12)) == 3, "08:00 was before the schedule"
+    assert schedules.backfill("report", at(8), at(12)) == 0
     for _ in range(5):
-        desk.tick(HOURLY)
-        assert desk.work() <= 1
-    assert desk.rows() == ["08:00 run", "09:00 run", "10:00 run", "11:00 run"]
-    assert [one.actor for one in known.history("report")] == [None, "library", "library", "library"]
-    assert len(known.history("report", limit=2)) == 2
+        harness.tick(HOURLY)
+        assert harness.work() <= 1
+    assert harness.rows() == ["08:00 run", "09:00 run", "10:00 run", "11:00 run"]
+    assert [occurrence.actor for occurrence in schedules.history("report")] == [None, "library", "library", "library"]
+    assert len(schedules.history("report", limit=2)) == 2
     with pytest.raises(InvalidInput, match="more than 1,000 due times"):
-        known.backfill("report", at(8) - timedelta(days=50), at(8))
+        schedules.backfill("report", at(8) - timedelta(days=50), at(8))
 
 
 @pytest.mark.promise("schedule-pause")
-def test_under_a_pause_nothing_runs_but_what_is_asked_for(desk: Office) -> None:
-    known = Schedules(desk.ledger, {"report": HOURLY})
-    assert known.pause("report", reason="audit", actor="ada").paused_by == "ada"
+def test_paused_schedule_runs_only_on_request(harness: ScheduleHarness) -> None:
+    schedules = Schedules(harness.ledger, {"report": HOURLY})
+    assert schedules.pause("report", reason="audit", actor="ada").paused_by == "ada"
     with pytest.raises(Conflict, match="ada: audit"):
-        known.pause("report", reason="again")
-    desk.pass_time(2 * HOUR)
-    desk.tick(HOURLY)
-    known.run("report", at(3))
-    desk.tick(HOURLY)
-    assert desk.rows() == ["03:00 run", "09:00 paused", "10:00 paused"]
-    assert desk.work() == 1
-    known.resume("report")
-    desk.pass_time(HOUR)
-    desk.tick(HOURLY)
-    assert desk.rows()[-1] == "11:00 run"
-    (shown,) = known.list()
-    assert (shown.running, shown.last and shown.last.due_at, shown.paused_at) == (True, desk.now, None)
-    acts = [action for (action,) in desk.ask("SELECT action FROM @audit ORDER BY audit")]
-    assert acts[-3:] == ["schedule.paused", "schedule.triggered", "schedule.resumed"]
+        schedules.pause("report", reason="again")
+    harness.pass_time(2 * HOUR)
+    harness.tick(HOURLY)
+    schedules.run("report", at(3))
+    harness.tick(HOURLY)
+    assert harness.rows() == ["03:00 run", "09:00 paused", "10:00 paused"]
+    assert harness.work() == 1
+    schedules.resume("report")
+    harness.pass_time(HOUR)
+    harness.tick(HOURLY)
+    assert harness.rows()[-1] == "11:00 run"
+    (view,) = schedules.list()
+    assert (view.running, view.last and view.last.due_at, view.paused_at) == (True, harness.now, None)
+    actions = [action for (action,) in harness.ask("SELECT action FROM @audit ORDER BY audit")]
+    assert actions[-3:] == ["schedule.paused", "schedule.triggered", "schedule.resumed"]
 
 
-def test_what_cannot_be_asked_of_a_schedule(desk: Office) -> None:
-    known = Schedules(desk.ledger, {"report": HOURLY})
-    for wrong in (lambda: known.run("nobody"), lambda: known.history("nobody"), lambda: known.resume("report")):
+def test_invalid_schedule_requests_are_rejected(harness: ScheduleHarness) -> None:
+    schedules = Schedules(harness.ledger, {"report": HOURLY})
+    for invalid_call in (
+        lambda: schedules.run("nobody"),
+        lambda: schedules.history("nobody"),
+        lambda: schedules.resume("report"),
+    ):
         with pytest.raises(NotFound):
-            wrong()
+            invalid_call()
     with pytest.raises(InvalidInput, match="future"):
-        known.run("report", at(9))
+        schedules.run("report", at(9))
     with pytest.raises(InvalidInput, match="no time zone"):
-        known.run("report", at(3).replace(tzinfo=None))
-    assert desk.rows() == []
+        schedules.run("report", at(3).replace(tzinfo=None))
+    assert harness.rows() == []
 
 
-def test_whoever_starts_workers_learns_when_one_is_needed(desk: Office) -> None:
-    def needed() -> int | None:
-        found: int | None = desk.ledger.read_sync(lambda tx: next_at(tx, desk.now))
-        return None if found is None else (found - desk.now) // MINUTE
+def test_next_at_reports_when_a_worker_is_needed(harness: ScheduleHarness) -> None:
+    def minutes_until_needed() -> int | None:
+        next_time: int | None = harness.ledger.read_sync(lambda tx: next_at(tx, harness.now))
+        return None if next_time is None else (next_time - harness.now) // MINUTE
 
-    assert needed() is None
-    desk.tick(HOURLY)
-    assert needed() == 60
-    desk.pass_time(HOUR + MINUTE)
-    assert needed() == -1
-    Schedules(desk.ledger, {}).pause("report", reason="x")
-    assert needed() is None
-    Schedules(desk.ledger, {}).run("report")
-    assert needed() == 0
-    desk.tick(HOURLY)
-    assert needed() is None, "it runs"
+    assert minutes_until_needed() is None
+    harness.tick(HOURLY)
+    assert minutes_until_needed() == 60
+    harness.pass_time(HOUR + MINUTE)
+    assert minutes_until_needed() == -1
+    Schedules(harness.ledger, {}).pause("report", reason="x")
+    assert minutes_until_needed() is None
+    Schedules(harness.ledger, {}).run("report")
+    assert minutes_until_needed() == 0
+    harness.tick(HOURLY)
+    assert minutes_until_needed() is None, "it runs"
 
 
-def test_a_time_that_was_missed_does_not_end_a_schedule_whose_workers_are_started_on_demand(desk: Office) -> None:
-    def needed() -> str | None:
-        found: int | None = desk.ledger.read_sync(lambda tx: next_at(tx, desk.now))
-        return None if found is None else f"{datetime.fromtimestamp(found / 1e6, UTC):%H:%M}"
+def test_missed_time_does_not_end_a_schedule_with_on_demand_workers(harness: ScheduleHarness) -> None:
+    def next_needed_time() -> str | None:
+        next_time: int | None = harness.ledger.read_sync(lambda tx: next_at(tx, harness.now))
+        return None if next_time is None else f"{datetime.fromtimestamp(next_time / 1e6, UTC):%H:%M}"
 
-    desk.tick(HOURLY)
-    desk.pass_time(4 * HOUR + 5 * MINUTE)
-    assert needed() == "09:00", "nobody has worked since"
-    desk.register("w2", '[["other",1],["webhook",1]]')
-    assert needed() == "12:00", "who worked may have been of another application"
-    desk.pass_time(HOUR)
-    assert needed() == "13:00"
+    harness.tick(HOURLY)
+    harness.pass_time(4 * HOUR + 5 * MINUTE)
+    assert next_needed_time() == "09:00", "nobody has worked since"
+    harness.register("w2", '[["other",1],["webhook",1]]')
+    assert next_needed_time() == "12:00", "who worked may have been of another application"
+    harness.pass_time(HOUR)
+    assert next_needed_time() == "13:00"
     for name in ("w3", "w4"):
-        gone = desk.register(name)
-        desk.change("UPDATE @worker SET stopped_at = seen_at WHERE worker = ?", gone)
-    assert needed() is None, "its own works without it"
+        stopped_worker = harness.register(name)
+        harness.change("UPDATE @worker SET stopped_at = seen_at WHERE worker = ?", stopped_worker)
+    assert next_needed_time() is None, "its own works without it"
 
 
-def test_due_times_are_forgotten_as_tombstones_are(desk: Office) -> None:
-    desk.tick(HOURLY)
-    desk.pass_time(30 * HOUR)
-    desk.tick(HOURLY)
-    desk.work()
-    Schedules(desk.ledger, {}).run("report", at(7))
-    desk.pass_time(30 * HOUR)
-    desk.tick(build("report", cron="0 * * * *", handler="job", overlap="allow", catch_up="skip"))
-    before = len(desk.rows())
-    purge(desk.ledger, RetentionRules.parse({"delivered": "1d", "identity": "29h"}), chunk=7)
-    assert before - len(desk.rows()) == 30, "but for what was decided since"
+def test_occurrences_are_purged_after_the_identity_retention_period(harness: ScheduleHarness) -> None:
+    harness.tick(HOURLY)
+    harness.pass_time(30 * HOUR)
+    harness.tick(HOURLY)
+    harness.work()
+    Schedules(harness.ledger, {}).run("report", at(7))
+    harness.pass_time(30 * HOUR)
+    harness.tick(build("report", cron="0 * * * *", handler="job", overlap="allow", catch_up="skip"))
+    before = len(harness.rows())
+    purge(harness.ledger, RetentionRules.parse({"delivered": "1d", "identity": "29h"}), chunk=7)
+    assert before - len(harness.rows()) == 30, "but for what was decided since"
 
 
-def test_a_run_that_keeps_the_next_waiting_for_more_than_a_day_is_trouble(desk: Office) -> None:
-    def look() -> tuple[str | None, int]:
-        (view,) = Schedules(desk.ledger, {}).list()
-        found = desk.ledger.read_sync(lambda tx: gauges.read(tx, desk.now))
-        return view.trouble(desk.now), (desk.now - found.scheduled_until) // HOUR
+def test_run_that_delays_the_next_by_over_a_day_is_reported_as_late(harness: ScheduleHarness) -> None:
+    def trouble_and_lag() -> tuple[str | None, int]:
+        (view,) = Schedules(harness.ledger, {}).list()
+        metrics = harness.ledger.read_sync(lambda tx: gauges.read(tx, harness.now))
+        return view.trouble(harness.now), (harness.now - metrics.scheduled_until) // HOUR
 
-    desk.tick(HOURLY)
-    desk.pass_time(HOUR)
-    desk.tick(HOURLY)
-    desk.pass_time(DAY)
-    assert look() == (None, 0), "10:00 waits"
-    desk.pass_time(2 * HOUR)
-    assert look() == ("late: the previous run is unfinished", 25)
+    harness.tick(HOURLY)
+    harness.pass_time(HOUR)
+    harness.tick(HOURLY)
+    harness.pass_time(DAY)
+    assert trouble_and_lag() == (None, 0), "10:00 waits"
+    harness.pass_time(2 * HOUR)
+    assert trouble_and_lag() == ("late: the previous run is unfinished", 25)
 
 
-def test_a_schedule_that_stopped_is_trouble(desk: Office) -> None:
+def test_schedule_without_a_worker_or_with_a_dead_run_is_reported(harness: ScheduleHarness) -> None:
     def trouble() -> str | None:
-        (view,) = Schedules(desk.ledger, {}).list()
-        return view.trouble(desk.now)
+        (view,) = Schedules(harness.ledger, {}).list()
+        return view.trouble(harness.now)
 
-    desk.tick(HOURLY)
+    harness.tick(HOURLY)
     assert trouble() is None
-    desk.pass_time(HOUR + MINUTE + 1)
+    harness.pass_time(HOUR + MINUTE + 1)
     assert "no worker" in str(trouble())
-    desk.tick(HOURLY)
+    harness.tick(HOURLY)
     assert trouble() is None
-    (lease,) = desk.reserve()
-    desk.end(lease, REFUSED)
+    (lease,) = harness.reserve()
+    harness.end(lease, REFUSED)
     assert "dead" in str(trouble())
 
 
 @pytest.mark.promise("ledger-clock-repair")
-@pytest.mark.parametrize("desk", ["sqlite"], indirect=True)
+@pytest.mark.parametrize("harness", ["sqlite"], indirect=True)
 @pytest.mark.parametrize("ended", [True, False], ids=["its last run has ended", "its last run waits"])
-def test_after_a_repair_of_the_clock_schedules_go_on_and_repeat_nothing(desk: Office, ended: bool) -> None:
-    desk.tick(HOURLY)
-    desk.pass_time(5 * HOUR)
-    desk.tick(HOURLY)
-    assert desk.rows()[-2:] == ["12:00 superseded", "13:00 run"]
-    assert not ended or desk.work() == 1
-    desk.now -= 4 * HOUR
-    assert repair_clock(desk.ledger, "ada").repaired
-    assert f"{datetime.fromtimestamp(Schedules(desk.ledger, {}).list()[0].next_at / 1e6, UTC):%H:%M}" == "10:00"
-    done = list[int]()
+def test_schedules_continue_without_duplicates_after_a_clock_repair(harness: ScheduleHarness, ended: bool) -> None:
+    harness.tick(HOURLY)
+    harness.pass_time(5 * HOUR)
+    harness.tick(HOURLY)
+    assert harness.rows()[-2:] == ["12:00 superseded", "13:00 run"]
+    assert not ended or harness.work() == 1
+    harness.now -= 4 * HOUR
+    assert repair_clock(harness.ledger, "ada").repaired
+    assert f"{datetime.fromtimestamp(Schedules(harness.ledger, {}).list()[0].next_at / 1e6, UTC):%H:%M}" == "10:00"
+    run_counts = list[int]()
     for _ in range(5):
-        desk.pass_time(HOUR)
-        desk.tick(HOURLY)
-        done.append(desk.work())
-    assert done == [1, 1, 1, 0 if ended else 1, 1], "13:00 runs once"
-    assert desk.rows() == ["09:00 superseded", *(f"{hour}:00 run" for hour in range(10, 15))]
+        harness.pass_time(HOUR)
+        harness.tick(HOURLY)
+        run_counts.append(harness.work())
+    assert run_counts == [1, 1, 1, 0 if ended else 1, 1], "13:00 runs once"
+    assert harness.rows() == ["09:00 superseded", *(f"{hour}:00 run" for hour in range(10, 15))]
 
 
 @pytest.mark.promise("schedule-edit")
 @pytest.mark.parametrize("timing", ["0 2 * * * Mars/Olympus", "0 0 2 * * * Europe/Berlin"])
-def test_a_timing_that_nobody_here_can_read_is_replaced(desk: Office, timing: str) -> None:
-    desk.tick(HOURLY)
-    desk.change("UPDATE @job_schedule SET timing = ?", timing)
-    desk.pass_time(2 * HOUR)
-    desk.tick(HOURLY)
-    assert desk.ask("SELECT timing FROM @job_schedule") == [("0 * * * *",)]
-    assert desk.rows() == ["09:00 edited"], "what else was due by it nobody can tell"
+def test_unparseable_stored_timing_is_replaced(harness: ScheduleHarness, timing: str) -> None:
+    harness.tick(HOURLY)
+    harness.change("UPDATE @job_schedule SET timing = ?", timing)
+    harness.pass_time(2 * HOUR)
+    harness.tick(HOURLY)
+    assert harness.ask("SELECT timing FROM @job_schedule") == [("0 * * * *",)]
+    assert harness.rows() == ["09:00 edited"], "what else was due by it nobody can tell"
 
 
 @pytest.mark.promise("schedule-pause")
-def test_what_came_under_a_pause_does_not_run_after_it_though_no_worker_was_there(desk: Office) -> None:
-    known = Schedules(desk.ledger, {"report": HOURLY})
-    desk.tick(HOURLY)
-    known.pause("report", reason="audit")
-    desk.pass_time(2 * HOUR)
-    known.resume("report")
-    desk.tick(HOURLY)
-    assert (desk.rows(), desk.work()) == (["09:00 paused", "10:00 paused"], 0)
+def test_times_due_during_a_pause_are_skipped_even_without_a_worker(harness: ScheduleHarness) -> None:
+    schedules = Schedules(harness.ledger, {"report": HOURLY})
+    harness.tick(HOURLY)
+    schedules.pause("report", reason="audit")
+    harness.pass_time(2 * HOUR)
+    schedules.resume("report")
+    harness.tick(HOURLY)
+    assert (harness.rows(), harness.work()) == (["09:00 paused", "10:00 paused"], 0)
 
 
 @pytest.mark.promise("schedule-pause")
-def test_what_had_come_before_a_pause_and_waited_runs_after_it(desk: Office) -> None:
-    known = Schedules(desk.ledger, {"report": HOURLY})
-    desk.tick(HOURLY)
-    desk.pass_time(HOUR)
-    desk.tick(HOURLY)
-    (lease,) = desk.reserve(1, DAY)
-    desk.pass_time(HOUR + MINUTE)
-    desk.tick(HOURLY)
-    known.pause("report", reason="audit")
-    desk.pass_time(HOUR)
-    desk.tick(HOURLY)
-    desk.end(lease, OK)
-    desk.tick(HOURLY)
-    assert desk.work() == 0, "nothing begins under the pause"
-    known.resume("report")
-    desk.tick(HOURLY)
-    assert desk.work() == 1
-    desk.pass_time(SECOND)
-    known.pause("report", reason="again")
-    desk.pass_time(HOUR)
-    known.resume("report")
-    desk.tick(HOURLY)
-    assert desk.work() == 0, "11:00 came under the first pause"
-    assert desk.rows() == ["09:00 run", "10:00 run", "11:00 paused", "12:00 paused"]
+def test_run_that_was_waiting_before_a_pause_runs_after_it(harness: ScheduleHarness) -> None:
+    schedules = Schedules(harness.ledger, {"report": HOURLY})
+    harness.tick(HOURLY)
+    harness.pass_time(HOUR)
+    harness.tick(HOURLY)
+    (lease,) = harness.reserve(1, DAY)
+    harness.pass_time(HOUR + MINUTE)
+    harness.tick(HOURLY)
+    schedules.pause("report", reason="audit")
+    harness.pass_time(HOUR)
+    harness.tick(HOURLY)
+    harness.end(lease, OK)
+    harness.tick(HOURLY)
+    assert harness.work() == 0, "nothing begins under the pause"
+    schedules.resume("report")
+    harness.tick(HOURLY)
+    assert harness.work() == 1
+    harness.pass_time(SECOND)
+    schedules.pause("report", reason="again")
+    harness.pass_time(HOUR)
+    schedules.resume("report")
+    harness.tick(HOURLY)
+    assert harness.work() == 0, "11:00 came under the first pause"
+    assert harness.rows() == ["09:00 run", "10:00 run", "11:00 paused", "12:00 paused"]
 
 
 @pytest.mark.promise("schedule-every-due-time")
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.full_except("sqlite-0", "postgres-2")
-def test_whatever_happens_every_due_time_has_one_row_and_runs_do_not_overlap(desk: Office, seed: int) -> None:
+def test_random_operations_leave_one_row_per_due_time_and_no_overlap(harness: ScheduleHarness, seed: int) -> None:
     rng = random.Random(seed)
-    forms = [build("report", cron=cron, handler="job", catch_up=catch_up) for cron, catch_up in FORMS]
-    known, worker, begun = Schedules(desk.ledger, {}), desk.worker, desk.now
-    mine, due, asked = forms[0], set[int](), set[int]()
+    variants = [build("report", cron=cron, handler="job", catch_up=catch_up) for cron, catch_up in SCHEDULE_VARIANTS]
+    schedules, worker, settled_until = Schedules(harness.ledger, {}), harness.worker, harness.now
+    active_schedule, due, requested_times = variants[0], set[int](), set[int]()
 
     def settle() -> None:
         """What is due by the times in force, up to now."""
-        nonlocal begun
-        due.update(takewhile(lambda at: at <= desk.now, mine.timing.after(begun)))
-        begun = desk.now
+        nonlocal settled_until
+        due.update(takewhile(lambda at: at <= harness.now, active_schedule.timing.after(settled_until)))
+        settled_until = harness.now
 
-    desk.tick(mine)
+    harness.tick(active_schedule)
     for step in range(120):
         action = rng.randrange(9)
         if action <= 2:
-            desk.pass_time(rng.choice((SECOND, 7 * MINUTE, HOUR, 30 * HOUR)))
+            harness.pass_time(rng.choice((SECOND, 7 * MINUTE, HOUR, 30 * HOUR)))
         elif action <= 4:
-            desk.tick(mine, worker=worker)
+            harness.tick(active_schedule, worker=worker)
         elif action == 5:
-            desk.work()
+            harness.work()
         elif action == 6:
-            change = known.resume if known.list()[0].paused_at else known.pause
+            change = schedules.resume if schedules.list()[0].paused_at else schedules.pause
             change("report", reason="at random")
         elif action == 7:
-            asked.add(known.run("report").due_at)
+            requested_times.add(schedules.run("report").due_at)
         else:
             settle()
-            mine, worker = rng.choice(forms), desk.register(f"w-{step}")
-            desk.tick(mine, worker=worker)
-        assert desk.ask("SELECT count(*) FROM @delivery_state WHERE disposition <= 1")[0][0] <= 1
+            active_schedule, worker = rng.choice(variants), harness.register(f"w-{step}")
+            harness.tick(active_schedule, worker=worker)
+        assert harness.ask("SELECT count(*) FROM @delivery_state WHERE disposition <= 1")[0][0] <= 1
     settle()
-    rows, before, done = list[Any](), None, 1
-    while done or rows != before:  # there is more to decide, or to do
-        desk.tick(mine, worker=worker)
-        done = desk.work()
-        before, rows = rows, desk.ask("SELECT due_at, decision, seq FROM @job_occurrence ORDER BY due_at, decision")
-    assert {at for at, _, _ in rows} - asked == due - asked
+    rows, before, run_count = list[Any](), None, 1
+    while run_count or rows != before:  # there is more to decide, or to do
+        harness.tick(active_schedule, worker=worker)
+        run_count = harness.work()
+        before, rows = rows, harness.ask("SELECT due_at, decision, seq FROM @job_occurrence ORDER BY due_at, decision")
+    assert {at for at, _, _ in rows} - requested_times == due - requested_times
     runs = [seq for _, decision, seq in rows if decision == "run"]
-    assert (len(set(runs)),) == (len(runs),) == desk.ask("SELECT count(*) FROM @delivery")[0]
-    assert asked <= {at for at, decision, _ in rows if decision == "run"}
+    assert (len(set(runs)),) == (len(runs),) == harness.ask("SELECT count(*) FROM @delivery")[0]
+    assert requested_times <= {at for at, decision, _ in rows if decision == "run"}
 
 
-def test_who_may_step_in(desk: Office) -> None:
-    mine = build("report", cron="0 * * * *", handler="job", tenant="acme")
-    known = Schedules(desk.ledger, {"report": mine})
+def test_schedule_actions_require_an_operator_of_its_tenant(harness: ScheduleHarness) -> None:
+    schedule = build("report", cron="0 * * * *", handler="job", tenant="acme")
+    schedules = Schedules(harness.ledger, {"report": schedule})
     for actor in (Actor("eve", Role.VIEWER), Actor("bob", Role.OPERATOR, tenants=frozenset({"other"}))):
-        for act in (
-            lambda who: known.run("report", at(3), actor=who),
-            lambda who: known.backfill("report", at(3), at(4), actor=who),
-            lambda who: known.pause("report", reason="x", actor=who),
-            lambda who: known.resume("report", actor=who),
+        for action in (
+            lambda caller: schedules.run("report", at(3), actor=caller),
+            lambda caller: schedules.backfill("report", at(3), at(4), actor=caller),
+            lambda caller: schedules.pause("report", reason="x", actor=caller),
+            lambda caller: schedules.resume("report", actor=caller),
         ):
             with pytest.raises(Forbidden):
-                act(actor)
-    assert desk.rows() == []
-    assert known.run("report", at(3), actor=Actor("ada", Role.OPERATOR, tenants=frozenset({"acme"}))).actor == "ada"
+                action(actor)
+    assert harness.rows() == []
+    assert schedules.run("report", at(3), actor=Actor("ada", Role.OPERATOR, tenants=frozenset({"acme"}))).actor == "ada"
 
 
-def test_a_schedule_can_be_removed_once_nothing_defines_it(desk: Office) -> None:
-    operator = Schedules(desk.ledger, {})
-    desk.tick(HOURLY)
+def test_a_schedule_can_be_removed_once_nothing_defines_it(harness: ScheduleHarness) -> None:
+    operator = Schedules(harness.ledger, {})
+    harness.tick(HOURLY)
     with pytest.raises(Conflict, match="worker"):
         operator.remove("report", reason="retired")
-    desk.pass_time(HOUR)
-    desk.tick(HOURLY)
-    desk.pass_time(2 * HOUR)
+    harness.pass_time(HOUR)
+    harness.tick(HOURLY)
+    harness.pass_time(2 * HOUR)
     operator.run("report")
     with pytest.raises(Conflict, match="application"):
-        Schedules(desk.ledger, {"report": HOURLY}).remove("report", reason="retired")
+        Schedules(harness.ledger, {"report": HOURLY}).remove("report", reason="retired")
     for actor in (Actor("ada", Role.VIEWER, "api"), Actor("ada", Role.ADMIN, "api", frozenset({"default"}))):
         with pytest.raises(Forbidden):
             operator.remove("report", reason="retired", actor=actor)
 
     assert operator.remove("report", reason="retired", actor="ada").timing == "0 * * * *"
     assert operator.list() == []
-    assert [one.decision for one in operator.history("report")] == ["edited", "run"]
-    assert desk.ask("SELECT actor, reason FROM @audit WHERE action = 'schedule.removed'") == [("ada", "retired")]
-    assert desk.work() == 1
+    assert [occurrence.decision for occurrence in operator.history("report")] == ["edited", "run"]
+    assert harness.ask("SELECT actor, reason FROM @audit WHERE action = 'schedule.removed'") == [("ada", "retired")]
+    assert harness.work() == 1
     with pytest.raises(NotFound):
         operator.remove("report", reason="retired")
 
-    desk.tick(HOURLY)
-    desk.pass_time(HOUR)
-    desk.tick(HOURLY)
-    assert desk.rows() == ["09:00 run", "11:00 edited", "12:00 run"], "a redefined schedule does not catch up"
+    harness.tick(HOURLY)
+    harness.pass_time(HOUR)
+    harness.tick(HOURLY)
+    assert harness.rows() == ["09:00 run", "11:00 edited", "12:00 run"], "a redefined schedule does not catch up"
 
 
-def test_retention_deletes_the_history_of_a_removed_schedule(desk: Office) -> None:
-    Schedules(desk.ledger, {"report": HOURLY}).run("report")
-    Schedules(desk.ledger, {}).remove("report", reason="retired")
-    assert desk.rows() == ["08:00 edited"]
-    desk.pass_time(500 * DAY)
-    purge(desk.ledger, RetentionRules.parse({"delivered": "7d", "identity": "400d"}))
-    assert desk.rows() == []
+def test_retention_deletes_the_history_of_a_removed_schedule(harness: ScheduleHarness) -> None:
+    Schedules(harness.ledger, {"report": HOURLY}).run("report")
+    Schedules(harness.ledger, {}).remove("report", reason="retired")
+    assert harness.rows() == ["08:00 edited"]
+    harness.pass_time(500 * DAY)
+    purge(harness.ledger, RetentionRules.parse({"delivered": "7d", "identity": "400d"}))
+    assert harness.rows() == []

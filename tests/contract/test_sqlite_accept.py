@@ -15,9 +15,9 @@ from redrive.ledger.sqlite import enqueue
 
 @pytest.fixture
 def subject(tmp_path: Path) -> Iterator[SqliteSubject]:
-    made = open_sqlite(tmp_path, HostClock(ManualTime()), fresh=True)
-    yield made
-    made.close()
+    ledger = open_sqlite(tmp_path, HostClock(ManualTime()), fresh=True)
+    yield ledger
+    ledger.close()
 
 
 def publish(subject: SqliteSubject, *sources: tuple[EventToInsert, Sequence[str]]) -> list[PublishResult]:
@@ -29,9 +29,9 @@ def accept_all(subject: SqliteSubject, *items: NewDelivery) -> list[EnqueueResul
     return subject.transact_sync(lambda tx, now: enqueue.accept_all(tx, now, items, path="library", producer="p"))
 
 
-def test_a_batch_of_events_answers_each_in_order(subject: SqliteSubject) -> None:
+def test_event_batch_returns_results_in_order(subject: SqliteSubject) -> None:
     publish(subject, (event("old"), ["dst_1"]))
-    made = publish(
+    publications = publish(
         subject,
         (event("a"), ["dst_1", "dst_2"]),
         (event("old"), ["dst_1", "dst_9"]),
@@ -40,11 +40,13 @@ def test_a_batch_of_events_answers_each_in_order(subject: SqliteSubject) -> None
         (event("c"), ["dst_3"]),
         (event("a", payload=b"other"), ["dst_1"]),
     )
-    assert [one.decided.value for one in made] == [
+    assert [publication.decided.value for publication in publications] == [
         "created", "duplicate", "created", "duplicate", "created", "conflict",
     ]  # fmt: skip
-    assert [len(one.deliveries) for one in made] == [2, 1, 0, 2, 1, 2]
-    assert [one.seq for one in made[0].deliveries] == [one.seq for one in made[3].deliveries]
+    assert [len(publication.deliveries) for publication in publications] == [2, 1, 0, 2, 1, 2]
+    assert [delivery.seq for delivery in publications[0].deliveries] == [
+        delivery.seq for delivery in publications[3].deliveries
+    ]
     rows = subject.read_sync(
         lambda tx: tx.rows(
             "SELECT e.event_key, d.destination FROM delivery d JOIN event e USING (event_seq) ORDER BY d.seq"
@@ -59,23 +61,23 @@ def test_a_batch_of_events_answers_each_in_order(subject: SqliteSubject) -> None
     ]
 
 
-def test_all_or_nothing_accepts_nothing_beside_a_conflict_and_records_it(subject: SqliteSubject) -> None:
+def test_atomic_batch_with_a_conflict_stores_only_the_conflict_count(subject: SqliteSubject) -> None:
     accept_all(subject, work("old"))
-    made = accept_all(subject, work("new"), work("old", payload=b"other"), work("old"))
-    assert [one.decided for one in made] == [AcceptResult.CREATED, AcceptResult.CONFLICT, AcceptResult.DUPLICATE]
+    jobs = accept_all(subject, work("new"), work("old", payload=b"other"), work("old"))
+    assert [job.decided for job in jobs] == [AcceptResult.CREATED, AcceptResult.CONFLICT, AcceptResult.DUPLICATE]
     assert subject.read_sync(lambda tx: tx.rows("SELECT key FROM delivery")) == [("old",)]
     assert subject.read_sync(lambda tx: tx.rows("SELECT seq, duplicates, conflicts FROM repeat_count")) == [(1, 0, 1)]
-    (again,) = accept_all(subject, work("new"))
-    assert again.decided is AcceptResult.CREATED
+    (retried,) = accept_all(subject, work("new"))
+    assert retried.decided is AcceptResult.CREATED
 
 
-def test_all_or_nothing_with_a_conflict_inside_itself_leaves_nothing(subject: SqliteSubject) -> None:
-    made = accept_all(subject, work("a"), work("a", payload=b"other"))
-    assert [one.decided for one in made] == [AcceptResult.CREATED, AcceptResult.CONFLICT]
+def test_atomic_batch_with_an_internal_conflict_stores_nothing(subject: SqliteSubject) -> None:
+    jobs = accept_all(subject, work("a"), work("a", payload=b"other"))
+    assert [job.decided for job in jobs] == [AcceptResult.CREATED, AcceptResult.CONFLICT]
     assert subject.read_sync(lambda tx: tx.rows("SELECT seq FROM identity")) == []
     assert subject.read_sync(lambda tx: tx.rows("SELECT seq FROM repeat_count")) == []
 
 
-def test_nothing_is_accepted_of_nothing(subject: SqliteSubject) -> None:
+def test_empty_batches_return_no_results(subject: SqliteSubject) -> None:
     assert accept_all(subject) == []
     assert publish(subject) == []

@@ -21,12 +21,10 @@ def ledger(request: pytest.FixtureRequest) -> Factory:
 
 
 @pytest.mark.promise("ledger-clock-repair")
-def test_a_host_that_is_ahead_takes_the_ledger_with_it_once_and_is_alarmed(
-    bench: Bench, caplog: pytest.LogCaptureFixture
-) -> None:
-    ahead = bench.host(skew=HOUR)
-    ahead.enqueue("a")
-    assert ahead.now() == START + HOUR
+def test_fast_host_clock_advances_ledger_time_and_warns_once(bench: Bench, caplog: pytest.LogCaptureFixture) -> None:
+    fast_host = bench.host(skew=HOUR)
+    fast_host.enqueue("a")
+    assert fast_host.now() == START + HOUR
     assert caplog.records == [], "the wrong host cannot know"
     bench.enqueue("b")
     for key in "cde":
@@ -38,20 +36,20 @@ def test_a_host_that_is_ahead_takes_the_ledger_with_it_once_and_is_alarmed(
     assert "3600 s ahead" in alarm.getMessage()
 
 
-def test_a_jump_ahead_ends_leases_but_doubles_no_effect(bench: Bench) -> None:
+def test_clock_jump_expires_leases_without_duplicating_effects(bench: Bench) -> None:
     """O-22 on a ledger without a clock of its own: the lease is gone, the fence still holds."""
-    made = bench.enqueue()
+    job = bench.enqueue()
     lease = bench.lease()
-    ahead = bench.host(skew=HOUR)
-    assert ahead.reap().expired_leases == 1
-    assert ahead.reserve() == [], "its retry is not early by ledger time either"
+    fast_host = bench.host(skew=HOUR)
+    assert fast_host.reap().expired_leases == 1
+    assert fast_host.reserve() == [], "its retry is not early by ledger time either"
     assert bench.close(lease, RETRYABLE) is CompletionStatus.EVIDENCE
     assert bench.close(lease, DELIVERED) is CompletionStatus.LATE_ACCEPTED
-    assert bench.standing(made.seq) is Disposition.DELIVERED
+    assert bench.standing(job.seq) is Disposition.DELIVERED
 
 
 @pytest.mark.parametrize(("skew", "alarms"), [(ALARM_US, 0), (ALARM_US + 1, 1)])
-def test_the_alarm_is_for_more_than_a_little(
+def test_skew_warning_is_logged_only_above_the_threshold(
     bench: Bench, caplog: pytest.LogCaptureFixture, skew: int, alarms: int
 ) -> None:
     bench.host(skew=skew).enqueue("a")
@@ -59,7 +57,7 @@ def test_the_alarm_is_for_more_than_a_little(
     assert len(caplog.records) == alarms
 
 
-def test_an_alarm_that_passed_can_sound_again(bench: Bench, caplog: pytest.LogCaptureFixture) -> None:
+def test_skew_warning_repeats_after_the_skew_clears_and_returns(bench: Bench, caplog: pytest.LogCaptureFixture) -> None:
     bench.host(skew=HOUR).enqueue("a")
     bench.enqueue("b")
     bench.clock.skew = HOUR
@@ -87,7 +85,7 @@ def test_an_estimate_takes_the_highest_of_wall_and_monotonic() -> None:
     assert clock.estimate() == 900
 
 
-def test_by_default_it_is_the_hosts_clock() -> None:
+def test_ledger_clock_defaults_to_the_host_clock() -> None:
     clock = LedgerClock()
     first = clock.estimate()
     assert abs(first / 1e6 - time.time()) < 60

@@ -12,14 +12,14 @@ from redrive import Redrive
 from redrive.webhooks.settings import DestinationSettings
 
 
-def test_an_event_that_is_gone_sends_its_delivery_to_quarantine_and_the_rest_is_done(tmp_path: Path) -> None:
+def test_delivery_with_a_missing_event_is_dead_lettered_and_other_work_runs(tmp_path: Path) -> None:
     with Redrive(f"sqlite:///{tmp_path}/ledger.db") as app:
         app.init()
-        done: list[Any] = []
+        payloads: list[Any] = []
 
         @app.handler("job")
         async def job(ctx: Any, payload: Any) -> None:
-            done.append(payload)
+            payloads.append(payload)
 
         app.destinations.add("orders", DestinationSettings("https://hooks.example.com/orders"))
         (damaged,) = app.publish("order.paid", {"n": 1}, event_id="e").deliveries
@@ -29,6 +29,6 @@ def test_an_event_that_is_gone_sends_its_delivery_to_quarantine_and_the_rest_is_
             conn.execute("DELETE FROM event")
             conn.commit()
         asyncio.run(app.work(until_idle=True))
-        assert done == [{"n": 2}]
+        assert payloads == [{"n": 2}]
         view = app.operations.show(damaged)
         assert (view.disposition, view.last_category, view.attempt) == ("dead", "undecodable", 1)

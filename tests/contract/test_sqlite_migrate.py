@@ -11,7 +11,7 @@ from tests.contract.sqlite_subject import ENVIRONMENT, url
 
 from redrive import __version__
 from redrive.errors import Conflict, EnvironmentMismatch, LedgerCorrupt, LedgerVersion
-from redrive.ledger import migrate as rules
+from redrive.ledger import migrate as ledger_migrate
 from redrive.ledger import opening
 from redrive.ledger.migrate import SchemaMigration
 from redrive.ledger.sqlite import migrate
@@ -28,9 +28,9 @@ LATER = SchemaMigration(4, "later", "CREATE TABLE later (a INTEGER) STRICT;\n")
 FAILING = SchemaMigration(2, "failing", "CREATE TABLE half (a INTEGER);\nCREATE TABLE half (a INTEGER);\n")
 
 
-def known(monkeypatch: pytest.MonkeyPatch, *steps: SchemaMigration) -> None:
+def patch_migrations(monkeypatch: pytest.MonkeyPatch, *steps: SchemaMigration) -> None:
     """This release knows these steps."""
-    monkeypatch.setattr(rules, "load", lambda package: steps)
+    monkeypatch.setattr(ledger_migrate, "load", lambda package: steps)
 
 
 def dump(folder: Path) -> list[str]:
@@ -44,7 +44,7 @@ def tables(folder: Path) -> set[str]:
         return {name for (name,) in conn.execute("SELECT name FROM sqlite_schema WHERE type = 'table'")}
 
 
-def running(folder: Path, version: str, seen_ago_s: float = 1, stopped: bool = False) -> None:
+def insert_worker(folder: Path, version: str, seen_ago_s: float = 1, stopped: bool = False) -> None:
     """A worker of another release."""
     with closing(sqlite3.connect(folder / "ledger.db")) as conn:
         text = (
@@ -67,7 +67,7 @@ def test_a_new_file_becomes_a_ledger_and_doing_it_again_changes_nothing(tmp_path
 
 
 @pytest.mark.promise("migrations")
-def test_what_was_applied_is_recorded(tmp_path: Path) -> None:
+def test_applied_migrations_are_recorded(tmp_path: Path) -> None:
     create(url(tmp_path), ENVIRONMENT)
     with closing(sqlite3.connect(tmp_path / "ledger.db")) as conn:
         recorded = conn.execute("SELECT version, name, digest, breaking FROM schema_migration").fetchall()
@@ -75,10 +75,10 @@ def test_what_was_applied_is_recorded(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("migrations")
-def test_a_step_is_added_to_an_existing_ledger(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    known(monkeypatch, FIRST)
+def test_migration_is_applied_to_an_existing_ledger(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    patch_migrations(monkeypatch, FIRST)
     create(url(tmp_path), ENVIRONMENT)
-    known(monkeypatch, FIRST, ADDING)
+    patch_migrations(monkeypatch, FIRST, ADDING)
     with pytest.raises(LedgerVersion, match="schema 1, this release needs 2") as caught:
         SqliteLedger(url(tmp_path), ENVIRONMENT)
     assert caught.value.hint == "run: redrive migrate"
@@ -88,26 +88,26 @@ def test_a_step_is_added_to_an_existing_ledger(tmp_path: Path, monkeypatch: pyte
 
 
 @pytest.mark.promise("ledger-refuses-newer")
-def test_a_ledger_with_a_newer_breaking_step_is_refused_unchanged(
+def test_ledger_with_a_newer_breaking_migration_is_refused_unchanged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    known(monkeypatch, FIRST, BREAKING)
+    patch_migrations(monkeypatch, FIRST, BREAKING)
     create(url(tmp_path), ENVIRONMENT)
-    known(monkeypatch, FIRST)
+    patch_migrations(monkeypatch, FIRST)
     before = dump(tmp_path)
-    for act in (SqliteLedger, create):
+    for action in (SqliteLedger, create):
         with pytest.raises(LedgerVersion, match="schema 2; migration 2 is not compatible") as caught:
-            act(url(tmp_path), ENVIRONMENT)
+            action(url(tmp_path), ENVIRONMENT)
         assert caught.value.hint is not None
         assert "upgrade redrive" in caught.value.hint
     assert dump(tmp_path) == before
 
 
 @pytest.mark.promise("deploy-old-worker-leaves")
-def test_a_ledger_with_a_newer_step_that_only_adds_still_works(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    known(monkeypatch, FIRST, ADDING)
+def test_ledger_with_a_newer_additive_migration_still_works(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    patch_migrations(monkeypatch, FIRST, ADDING)
     create(url(tmp_path), ENVIRONMENT)
-    known(monkeypatch, FIRST)
+    patch_migrations(monkeypatch, FIRST)
     before = dump(tmp_path)
     SqliteLedger(url(tmp_path), ENVIRONMENT).close()
     assert create(url(tmp_path), ENVIRONMENT) == []
@@ -115,9 +115,11 @@ def test_a_ledger_with_a_newer_step_that_only_adds_still_works(tmp_path: Path, m
 
 
 @pytest.mark.promise("migrations")
-def test_a_step_edited_after_it_was_applied_is_noticed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_migration_edited_after_it_was_applied_is_detected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     create(url(tmp_path), ENVIRONMENT)
-    known(monkeypatch, SchemaMigration(FIRST.version, FIRST.name, FIRST.text + "\n-- one more word\n"), ADDING)
+    patch_migrations(
+        monkeypatch, SchemaMigration(FIRST.version, FIRST.name, FIRST.text + "\n-- one more word\n"), ADDING
+    )
     before = dump(tmp_path)
     with pytest.raises(LedgerCorrupt, match=r"migration 1 .* checksum"):
         create(url(tmp_path), ENVIRONMENT)
@@ -125,21 +127,19 @@ def test_a_step_edited_after_it_was_applied_is_noticed(tmp_path: Path, monkeypat
 
 
 @pytest.mark.promise("migrations")
-def test_a_step_that_fails_leaves_the_ledger_as_it_was(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    known(monkeypatch, FIRST)
+def test_failed_migration_leaves_the_ledger_unchanged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    patch_migrations(monkeypatch, FIRST)
     create(url(tmp_path), ENVIRONMENT)
     before = dump(tmp_path)
-    known(monkeypatch, FIRST, FAILING)
+    patch_migrations(monkeypatch, FIRST, FAILING)
     with pytest.raises(Exception, match="half already exists"):
         create(url(tmp_path), ENVIRONMENT)
     assert dump(tmp_path) == before
 
 
-def test_a_first_step_that_fails_leaves_a_file_that_can_still_become_a_ledger(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_init_can_be_retried_after_a_failed_migration(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with monkeypatch.context() as patched:
-        known(patched, FIRST, FAILING)
+        patch_migrations(patched, FIRST, FAILING)
         with pytest.raises(Exception, match="half already exists"):
             create(url(tmp_path), ENVIRONMENT)
     assert len(create(url(tmp_path), ENVIRONMENT)) == len(migrate.migrations())
@@ -147,10 +147,10 @@ def test_a_first_step_that_fails_leaves_a_file_that_can_still_become_a_ledger(
 
 @pytest.mark.promise("ledger-environment")
 def test_another_environments_ledger_is_not_migrated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    known(monkeypatch, FIRST)
+    patch_migrations(monkeypatch, FIRST)
     create(url(tmp_path), "prod")
     before = dump(tmp_path)
-    known(monkeypatch, FIRST, ADDING)
+    patch_migrations(monkeypatch, FIRST, ADDING)
     with pytest.raises(EnvironmentMismatch):
         create(url(tmp_path), "staging")
     assert dump(tmp_path) == before
@@ -160,19 +160,19 @@ def test_another_environments_ledger_is_not_migrated(tmp_path: Path, monkeypatch
 
 
 @pytest.mark.promise("deploy-two-phases")
-def test_the_second_phase_waits_and_the_new_release_works_without_it(
+def test_breaking_migration_waits_for_finish_and_both_releases_work(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    known(monkeypatch, FIRST)
+    patch_migrations(monkeypatch, FIRST)
     create(url(tmp_path), ENVIRONMENT)
-    known(monkeypatch, FIRST, ADDING, CONTRACT)
+    patch_migrations(monkeypatch, FIRST, ADDING, CONTRACT)
     assert create(url(tmp_path), ENVIRONMENT) == [ADDING]
     assert opening.pending(url(tmp_path)) == ((), (CONTRACT,))
     assert create(url(tmp_path), ENVIRONMENT) == [], "nothing but --finish applies it"
     SqliteLedger(url(tmp_path), ENVIRONMENT).close()
-    known(monkeypatch, FIRST)
+    patch_migrations(monkeypatch, FIRST)
     SqliteLedger(url(tmp_path), ENVIRONMENT).close()  # and so does the old release
-    known(monkeypatch, FIRST, ADDING, CONTRACT)
+    patch_migrations(monkeypatch, FIRST, ADDING, CONTRACT)
     assert create(url(tmp_path), ENVIRONMENT, finish=True) == [CONTRACT]
     assert "added" not in tables(tmp_path)
     SqliteLedger(url(tmp_path), ENVIRONMENT).close()
@@ -180,18 +180,18 @@ def test_the_second_phase_waits_and_the_new_release_works_without_it(
 
 @pytest.mark.promise("deploy-two-phases")
 def test_a_new_ledger_gets_both_phases_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    known(monkeypatch, FIRST, ADDING, CONTRACT, LATER)
+    patch_migrations(monkeypatch, FIRST, ADDING, CONTRACT, LATER)
     assert create(url(tmp_path), ENVIRONMENT) == [FIRST, ADDING, CONTRACT, LATER]
     assert opening.pending(url(tmp_path)) == ((), ())
 
 
 @pytest.mark.promise("deploy-two-phases")
-def test_a_step_behind_an_unfinished_second_phase_is_needed_and_said_so(
+def test_migration_after_an_unfinished_breaking_one_requires_finish(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    known(monkeypatch, FIRST, ADDING)
+    patch_migrations(monkeypatch, FIRST, ADDING)
     create(url(tmp_path), ENVIRONMENT)
-    known(monkeypatch, FIRST, ADDING, CONTRACT, LATER)
+    patch_migrations(monkeypatch, FIRST, ADDING, CONTRACT, LATER)
     assert create(url(tmp_path), ENVIRONMENT) == []
     with pytest.raises(LedgerVersion, match="schema 2, this release needs 4") as caught:
         SqliteLedger(url(tmp_path), ENVIRONMENT)
@@ -201,13 +201,13 @@ def test_a_step_behind_an_unfinished_second_phase_is_needed_and_said_so(
 
 @pytest.mark.promise("deploy-two-phases")
 def test_the_second_phase_is_refused_while_older_workers_live(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    known(monkeypatch, FIRST, ADDING)
+    patch_migrations(monkeypatch, FIRST, ADDING)
     create(url(tmp_path), ENVIRONMENT)
-    running(tmp_path, __version__)
-    running(tmp_path, "0.0.1", seen_ago_s=600)
-    running(tmp_path, "0.0.2", stopped=True)
-    known(monkeypatch, FIRST, ADDING, CONTRACT)
-    running(tmp_path, "0.0.9")
+    insert_worker(tmp_path, __version__)
+    insert_worker(tmp_path, "0.0.1", seen_ago_s=600)
+    insert_worker(tmp_path, "0.0.2", stopped=True)
+    patch_migrations(monkeypatch, FIRST, ADDING, CONTRACT)
+    insert_worker(tmp_path, "0.0.9")
     before = dump(tmp_path)
     with pytest.raises(Conflict, match=r"running: host-a \(pid 77, redrive 0\.0\.9\)\n") as caught:
         create(url(tmp_path), ENVIRONMENT, finish=True)
@@ -223,31 +223,29 @@ def test_the_second_phase_is_refused_while_older_workers_live(tmp_path: Path, mo
 def test_a_worker_of_the_same_release_does_not_stop_the_second_phase(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    known(monkeypatch, FIRST, ADDING)
+    patch_migrations(monkeypatch, FIRST, ADDING)
     create(url(tmp_path), ENVIRONMENT)
-    running(tmp_path, __version__)
-    known(monkeypatch, FIRST, ADDING, CONTRACT)
+    insert_worker(tmp_path, __version__)
+    patch_migrations(monkeypatch, FIRST, ADDING, CONTRACT)
     assert create(url(tmp_path), ENVIRONMENT, finish=True) == [CONTRACT]
 
 
 @pytest.mark.promise("deploy-old-worker-leaves")
-def test_a_running_release_notices_a_breaking_step_and_no_other(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    known(monkeypatch, FIRST)
+def test_running_release_notices_only_breaking_migrations(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    patch_migrations(monkeypatch, FIRST)
     create(url(tmp_path), ENVIRONMENT)
     with closing(connect(tmp_path / "ledger.db")) as conn:
-        rules.check_running(RawTx(conn), "here")
-        known(monkeypatch, FIRST, ADDING, CONTRACT)
+        ledger_migrate.check_running(RawTx(conn), "here")
+        patch_migrations(monkeypatch, FIRST, ADDING, CONTRACT)
         create(url(tmp_path), ENVIRONMENT)
-        known(monkeypatch, FIRST)
-        rules.check_running(RawTx(conn), "here")
-        known(monkeypatch, FIRST, ADDING, CONTRACT)
+        patch_migrations(monkeypatch, FIRST)
+        ledger_migrate.check_running(RawTx(conn), "here")
+        patch_migrations(monkeypatch, FIRST, ADDING, CONTRACT)
         create(url(tmp_path), ENVIRONMENT, finish=True)
-        rules.check_running(RawTx(conn), "here")
-        known(monkeypatch, FIRST)
+        ledger_migrate.check_running(RawTx(conn), "here")
+        patch_migrations(monkeypatch, FIRST)
         with pytest.raises(LedgerVersion, match=r"here .*schema 3.*migration 3 .*not compatible"):
-            rules.check_running(RawTx(conn), "here")
+            ledger_migrate.check_running(RawTx(conn), "here")
 
 
 @pytest.mark.parametrize("start", [(), (FIRST,), (FIRST, ADDING)], ids=["new", "first", "both"])
@@ -258,9 +256,9 @@ def test_the_printed_sql_does_what_the_command_does(
         (tmp_path / name).mkdir()
         (tmp_path / name / "ledger.db").touch()
         if start:
-            known(monkeypatch, *start)
+            patch_migrations(monkeypatch, *start)
             create(url(tmp_path / name), ENVIRONMENT, None)
-    known(monkeypatch, FIRST, ADDING, CONTRACT)
+    patch_migrations(monkeypatch, FIRST, ADDING, CONTRACT)
     script = opening.script(url(tmp_path / "one"), ENVIRONMENT, finish=True)
     with closing(sqlite3.connect(tmp_path / "one" / "ledger.db")) as conn:
         conn.executescript(script)
@@ -296,7 +294,7 @@ def test_the_printed_sql_does_what_the_command_does(
     ],
 )
 def test_which_release_is_older(version: str, release: str, older: bool) -> None:
-    assert rules.is_older(version, release) is older
+    assert ledger_migrate.is_older(version, release) is older
 
 
 def test_statements_are_split_where_they_end_and_not_inside_a_trigger() -> None:
@@ -315,28 +313,28 @@ END;
 CREATE TRIGGER u BEFORE DELETE ON a BEGIN SELECT RAISE(ABORT, 'x'); END;
 CREATE INDEX i ON a (b);
 """
-    found = list(migrate.statements(text))
-    assert [statement.split()[1] + " " + statement.split()[2] for statement in found] == [
+    statements = list(migrate.statements(text))
+    assert [statement.split()[1] + " " + statement.split()[2] for statement in statements] == [
         "TABLE a",
         "TRIGGER t",
         "TRIGGER u",
         "INDEX i",
     ]
     with closing(sqlite3.connect(":memory:")) as conn:
-        for statement in found:
+        for statement in statements:
             conn.execute(statement)
         conn.execute("INSERT INTO a DEFAULT VALUES")
         with pytest.raises(sqlite3.IntegrityError, match="no; never"):
             conn.execute("UPDATE a SET b = 'z'")
 
 
-def test_a_step_that_ends_in_the_middle_of_a_statement_is_refused() -> None:
+def test_migration_that_ends_mid_statement_is_refused() -> None:
     with pytest.raises(LedgerCorrupt, match="middle of a statement"):
         list(migrate.statements("CREATE TABLE a (b TEXT);\nCREATE TABLE c (d TEXT)\n"))
 
 
 @pytest.mark.promise("deploy-two-phases")
-def test_only_a_line_of_its_own_makes_a_step_breaking() -> None:
+def test_only_a_standalone_comment_marks_a_migration_as_breaking() -> None:
     assert BREAKING.breaking
     assert not ADDING.breaking
     assert not SchemaMigration(3, "x", "-- this is not breaking anything\nSELECT '-- breaking';\n").breaking

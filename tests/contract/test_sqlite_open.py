@@ -107,7 +107,7 @@ def test_an_empty_file_needs_init(tmp_path: Path) -> None:
     SqliteLedger(url(tmp_path), ENVIRONMENT).close()
 
 
-def test_a_folder_that_is_missing_is_said_to_be(tmp_path: Path) -> None:
+def test_missing_folder_is_named_in_the_error(tmp_path: Path) -> None:
     with pytest.raises(LedgerError, match="nowhere does not exist"):
         create(f"sqlite:///{tmp_path}/nowhere/ledger.db", ENVIRONMENT)
 
@@ -152,41 +152,41 @@ def test_odd_file_names_are_taken_literally(tmp_path: Path) -> None:
 
 
 @pytest.fixture
-def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+def short_busy_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connecting, "BUSY_TIMEOUT_S", 0.05)
 
 
 @pytest.mark.promise("ledger-locked")
-@pytest.mark.usefixtures("impatient")
-def test_a_ledger_locked_by_another_process_says_so_and_is_served_afterwards(tmp_path: Path) -> None:
+@pytest.mark.usefixtures("short_busy_timeout")
+def test_locked_ledger_raises_busy_and_works_once_unlocked(tmp_path: Path) -> None:
     create(url(tmp_path), ENVIRONMENT)
     ledger = SqliteLedger(url(tmp_path), ENVIRONMENT)
 
     def accept() -> int:
         return ledger.transact_sync(lambda tx, now: enqueue.accept(tx, now, [work()], path="", producer="")[0].seq)
 
-    with closing(connect(tmp_path / "ledger.db")) as other:
-        other.execute("BEGIN IMMEDIATE")
+    with closing(connect(tmp_path / "ledger.db")) as lock_holder:
+        lock_holder.execute("BEGIN IMMEDIATE")
         with pytest.raises(LedgerBusy, match="locked by another write transaction") as caught:
             accept()
         assert caught.value.hint is not None
         assert "retry" in caught.value.hint
         assert ledger.read_sync(lambda tx: tx.rows("SELECT seq FROM identity")) == [], "reading goes on"
-        other.execute("ROLLBACK")
+        lock_holder.execute("ROLLBACK")
     assert accept() == 1
     ledger.close()
 
 
 @pytest.mark.promise("ledger-locked")
-@pytest.mark.usefixtures("impatient")
+@pytest.mark.usefixtures("short_busy_timeout")
 def test_a_lock_while_the_ledger_is_made_or_opened_is_a_clear_error_too(tmp_path: Path) -> None:
-    with closing(connect(tmp_path / "ledger.db", create=True)) as other:
-        other.execute("BEGIN EXCLUSIVE")
+    with closing(connect(tmp_path / "ledger.db", create=True)) as lock_holder:
+        lock_holder.execute("BEGIN EXCLUSIVE")
         with pytest.raises(LedgerBusy):
             create(url(tmp_path), ENVIRONMENT)
         with pytest.raises(LedgerBusy):
             SqliteLedger(url(tmp_path), ENVIRONMENT)
-        other.execute("ROLLBACK")
+        lock_holder.execute("ROLLBACK")
     assert len(create(url(tmp_path), ENVIRONMENT)) >= 1
 
 
@@ -203,12 +203,12 @@ def plain_folder() -> Iterator[Path]:
     shutil.rmtree(folder)
 
 
-def as_a_user(what: str, folder: Path) -> dict[str, str | None]:
+def run_unprivileged(command: str, folder: Path) -> dict[str, str | None]:
     """A child's answer. Permissions mean nothing to the superuser, so it must be somebody else."""
     user = NOBODY if os.geteuid() == 0 else None
-    (answer,) = together([start(what, url(folder), user=user)])
-    assert isinstance(answer, dict)
-    return answer
+    (response,) = together([start(command, url(folder), user=user)])
+    assert isinstance(response, dict)
+    return response
 
 
 @pytest.mark.promise("ledger-read-only")
@@ -224,9 +224,9 @@ def test_a_ledger_that_cannot_be_written_gives_a_clear_error_and_loses_nothing(
     file = plain_folder / "ledger.db"
     file.chmod(file_mode)
     plain_folder.chmod(folder_mode)
-    answer = as_a_user("open", plain_folder)
-    assert answer["code"] == LedgerReadOnly.code
-    assert "permissions" in str(answer["hint"])
+    response = run_unprivileged("open", plain_folder)
+    assert response["code"] == LedgerReadOnly.code
+    assert "permissions" in str(response["hint"])
     plain_folder.chmod(0o755)
     file.chmod(0o644)
     ledger = SqliteLedger(url(plain_folder), ENVIRONMENT)
@@ -237,15 +237,15 @@ def test_a_ledger_that_cannot_be_written_gives_a_clear_error_and_loses_nothing(
 @pytest.mark.promise("ledger-read-only")
 def test_a_folder_that_cannot_be_written_gets_no_ledger(plain_folder: Path) -> None:
     plain_folder.chmod(0o555)
-    answer = as_a_user("make", plain_folder)
-    assert answer["code"] == LedgerReadOnly.code
+    response = run_unprivileged("make", plain_folder)
+    assert response["code"] == LedgerReadOnly.code
     assert list(plain_folder.iterdir()) == []
 
 
 def test_a_folder_that_cannot_be_entered_is_a_redrive_error(plain_folder: Path) -> None:
     create(url(plain_folder), ENVIRONMENT)
     plain_folder.chmod(0o000)
-    assert as_a_user("open", plain_folder)["code"] == LedgerReadOnly.code
+    assert run_unprivileged("open", plain_folder)["code"] == LedgerReadOnly.code
 
 
 @pytest.mark.promise("ledger-shared-by-group")
@@ -254,7 +254,7 @@ def test_accounts_that_share_the_file_through_their_group_both_checkpoint(plain_
     root = os.geteuid() == 0
     group = 4242 if root else os.getegid()
     create(url(plain_folder), ENVIRONMENT)
-    file, stay = plain_folder / "ledger.db", plain_folder / "stay"
+    file, stop_file = plain_folder / "ledger.db", plain_folder / "stay"
     os.chown(file, -1, group)
     os.chown(plain_folder, -1, group)
     file.chmod(0o660)
@@ -263,19 +263,19 @@ def test_accounts_that_share_the_file_through_their_group_both_checkpoint(plain_
     children = []
     try:
         for user in users:
-            child = start("share", url(plain_folder), str(stay), user=user, group=group if root else None)
+            child = start("share", url(plain_folder), str(stop_file), user=user, group=group if root else None)
             assert child.stdin is not None
             child.stdin.write("go\n")
             child.stdin.flush()
             children.append(child)
             deadline = time.monotonic() + 20
-            while not stay.with_name(f"stay.{os.geteuid() if user is None else user}").exists():
+            while not stop_file.with_name(f"stay.{os.geteuid() if user is None else user}").exists():
                 assert time.monotonic() < deadline, "it could not use the ledger, or not checkpoint"
                 time.sleep(0.01)
-            beside = {path.name: path.stat() for path in plain_folder.glob("ledger.db-*")}
-            assert {(stat.st_gid, stat.st_mode & 0o777) for stat in beside.values()} == {(group, 0o660)}, beside
+            side_files = {path.name: path.stat() for path in plain_folder.glob("ledger.db-*")}
+            assert {(stat.st_gid, stat.st_mode & 0o777) for stat in side_files.values()} == {(group, 0o660)}, side_files
     finally:
-        stay.touch()
+        stop_file.touch()
     assert together(children) == [True] * len(users)
 
 
@@ -285,7 +285,7 @@ def test_a_folder_in_the_files_place_is_a_redrive_error(tmp_path: Path) -> None:
         SqliteLedger(url(tmp_path), ENVIRONMENT)
 
 
-def test_a_truncated_ledger_is_said_to_be_damaged(tmp_path: Path) -> None:
+def test_truncated_ledger_raises_a_ledger_error(tmp_path: Path) -> None:
     create(url(tmp_path), ENVIRONMENT)
     file = tmp_path / "ledger.db"
     file.write_bytes(file.read_bytes()[: 4096 * 2])
@@ -293,7 +293,7 @@ def test_a_truncated_ledger_is_said_to_be_damaged(tmp_path: Path) -> None:
         SqliteLedger(url(tmp_path), ENVIRONMENT)
 
 
-def test_the_files_header_says_whose_it_is(tmp_path: Path) -> None:
+def test_file_header_contains_the_application_id(tmp_path: Path) -> None:
     create(url(tmp_path), ENVIRONMENT)
     header = (tmp_path / "ledger.db").read_bytes()[:100]
     assert int.from_bytes(header[68:72], "big") == APPLICATION_ID

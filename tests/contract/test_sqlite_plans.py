@@ -70,7 +70,7 @@ def finish(path: Path, last: int) -> None:
     conn.close()
 
 
-def made(path: Path, shape: str) -> Path:
+def create_shaped_ledger(path: Path, shape: str) -> Path:
     create(f"sqlite:///{path}", ENVIRONMENT)
     if shape == "backlog":
         fill(path, 1, 50_000, 0)
@@ -95,7 +95,7 @@ def made(path: Path, shape: str) -> Path:
 @pytest.fixture(scope="module", params=["new", "empty", "grown", "backlog", "future", "leased", "finished"])
 def ledger_file(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A ledger whose statistics were taken in some state (``grown``: empty then, 20,000 rows now)."""
-    return made(tmp_path_factory.mktemp(request.param) / "ledger.db", request.param)
+    return create_shaped_ledger(tmp_path_factory.mktemp(request.param) / "ledger.db", request.param)
 
 
 def plan(path: Path, name: str) -> list[str]:
@@ -109,11 +109,11 @@ def plan(path: Path, name: str) -> list[str]:
         conn.close()
 
 
-def names_used() -> set[str]:
+def hot_statement_names() -> set[str]:
     """Every statement that accepting, working and reaping run."""
     root = files("redrive.ledger")
-    found: set[str] = set()
-    own = (
+    names: set[str] = set()
+    sqlite_modules = (
         "sqlite/enqueue",
         "sqlite/admit",
         "sqlite/reserve",
@@ -123,9 +123,9 @@ def names_used() -> set[str]:
         "sqlite/writer",
         "sqlite/ledger",
     )
-    for module in (*own, "lifecycle/close", "lifecycle/reap"):
-        found |= set(re.findall(r'sql\("(\w+)"\)', root.joinpath(f"{module}.py").read_text(encoding="utf-8")))
-    return found
+    for module in (*sqlite_modules, "lifecycle/close", "lifecycle/reap"):
+        names |= set(re.findall(r'sql\("(\w+)"\)', root.joinpath(f"{module}.py").read_text(encoding="utf-8")))
+    return names
 
 
 SMALL = {"clock", "ledger", "worker", "rejection", "r", "sqlite_schema"}
@@ -135,7 +135,7 @@ SMALL = {"clock", "ledger", "worker", "rejection", "r", "sqlite_schema"}
 @pytest.mark.promise("hot-path-plans")
 @pytest.mark.full_except("grown")
 def test_no_hot_statement_scans_a_table_or_sorts(ledger_file: Path) -> None:
-    names = names_used()
+    names = hot_statement_names()
     assert {"reserve_select", "reserve_update", "state_close", "reap_leases", "reap_ages"} <= names
     for name in sorted(names):
         for step in plan(ledger_file, name):
@@ -148,7 +148,7 @@ def test_no_hot_statement_scans_a_table_or_sorts(ledger_file: Path) -> None:
 
 
 @pytest.mark.full_except("grown")
-def test_what_people_ask_about_limits_reads_by_indexes_what_is_bounded(ledger_file: Path) -> None:
+def test_diagnostic_statements_use_indexes_and_bounded_sorts(ledger_file: Path) -> None:
     names = [name for name in texts("sqlite") if name.startswith(("why_", "figures_", "doctor_", "metrics_"))]
     assert len(names) >= 15
     for name in sorted(names):
@@ -207,18 +207,18 @@ def test_what_people_ask_about_limits_reads_by_indexes_what_is_bounded(ledger_fi
 )
 @pytest.mark.full_except("grown")
 def test_the_hot_statements_walk_their_indexes(ledger_file: Path, name: str, steps: list[str]) -> None:
-    found = plan(ledger_file, name)
-    assert len(found) == len(steps), found
-    for step, expected in zip(found, steps, strict=True):
+    actual_steps = plan(ledger_file, name)
+    assert len(actual_steps) == len(steps), actual_steps
+    for step, expected in zip(actual_steps, steps, strict=True):
         assert re.match(expected, step), f"{name}: {step}"
 
 
 @pytest.mark.promise("hot-path-plans")
 @pytest.mark.full_except("grown")
-def test_looking_for_something_to_reap_reads_only_what_has_run_out(ledger_file: Path) -> None:
-    found = " ".join(plan(ledger_file, "reap_due"))
-    assert "INDEX delivery_state_leased (leased_until<?)" in found
-    assert "INDEX delivery_state_deadline (deadline_at<?)" in found
+def test_reap_check_reads_only_expired_rows(ledger_file: Path) -> None:
+    query_plan = " ".join(plan(ledger_file, "reap_due"))
+    assert "INDEX delivery_state_leased (leased_until<?)" in query_plan
+    assert "INDEX delivery_state_deadline (deadline_at<?)" in query_plan
 
 
 @pytest.mark.full_except("grown")
@@ -229,7 +229,7 @@ def test_backlog_summaries_seek_by_their_whole_key(ledger_file: Path) -> None:
 
 @pytest.mark.promise("worker-start-is-cheap")
 @pytest.mark.full_except("grown")
-def test_what_a_start_looks_for_reads_only_what_is_held_or_a_disabled_destinations_own(ledger_file: Path) -> None:
+def test_hold_queries_read_only_held_rows_or_one_destinations_rows(ledger_file: Path) -> None:
     held = plan(ledger_file, "hold_destinations")
     tables = [step for step in held if re.match(r"(SCAN|SEARCH) (s|d|delivery_state)\b", step)]
     assert tables
@@ -246,9 +246,9 @@ def test_what_a_start_looks_for_reads_only_what_is_held_or_a_disabled_destinatio
 
 @pytest.mark.promise("worker-start-is-cheap")
 @pytest.mark.full
-def test_looking_for_held_work_costs_nothing_however_much_there_is_that_is_not_held(tmp_path: Path) -> None:
+def test_held_work_lookup_cost_is_independent_of_backlog_size(tmp_path: Path) -> None:
     """Counted in the virtual machine's own steps: 20,000 deliveries that are not held, then 5,000 that are."""
-    path = made(tmp_path / "ledger.db", "finished")
+    path = create_shaped_ledger(tmp_path / "ledger.db", "finished")
     conn = connect(path)
     steps = 0
 
@@ -256,29 +256,29 @@ def test_looking_for_held_work_costs_nothing_however_much_there_is_that_is_not_h
         nonlocal steps
         steps += 1
 
-    def look() -> tuple[list[str], int]:
+    def query_held() -> tuple[list[str], int]:
         nonlocal steps
         steps = 0
         conn.set_progress_handler(tick, 1)
-        found = [row[0] for row in conn.execute(sql("hold_destinations"))]
+        destinations = [row[0] for row in conn.execute(sql("hold_destinations"))]
         conn.set_progress_handler(None, 1)
-        return found, steps
+        return destinations, steps
 
-    none, before = look()
-    assert (none, before < 500) == ([], True), before
+    no_destinations, before = query_held()
+    assert (no_destinations, before < 500) == ([], True), before
     fill(path, 20_001, 25_000, 0)
     conn.execute("DROP TRIGGER delivery_no_update")
     conn.execute("UPDATE delivery SET handler = 'webhook' WHERE seq > 20000")
     conn.execute("UPDATE delivery_state SET hold = 1, flow = 8 WHERE seq > 20000")
-    found, after = look()
+    destinations, after = query_held()
     conn.close()
-    assert (found, after < 1000) == (["dst_1"], True), after
+    assert (destinations, after < 1000) == (["dst_1"], True), after
 
 
 @pytest.mark.promise("dead-uses-no-capacity", "hot-path-plans")
 @pytest.mark.full
-def test_finished_rows_weigh_nothing_on_the_hot_indexes(tmp_path: Path) -> None:
-    path = made(tmp_path / "ledger.db", "finished")
+def test_hot_indexes_exclude_finished_rows(tmp_path: Path) -> None:
+    path = create_shaped_ledger(tmp_path / "ledger.db", "finished")
     conn = connect(path)
     sizes = {}
     for index in ("delivery_state_ready", "delivery_state_leased", "delivery_state_deadline", "delivery_state_held"):

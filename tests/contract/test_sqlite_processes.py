@@ -28,19 +28,19 @@ def test_three_processes_execute_each_of_two_thousand_deliveries_once(tmp_path: 
     total = 2000
     children = [start("work", url(tmp_path), f"worker-{n}", str(total), "3") for n in range(3)]
     results = together(children)
-    executed = [one for result in results for one in result["executed"]]
+    executed = [execution for result in results for execution in result["executed"]]
     assert sum(result["created"] for result in results) == total
     assert sum(bool(result["executed"]) for result in results) >= 2, "they shared it"
     assert len(executed) == len(set(executed)) == total
-    assert {one.partition(":")[2] for one in executed} == {"1"}, "each under its first and only fence"
+    assert {execution.partition(":")[2] for execution in executed} == {"1"}, "each under its first and only fence"
     with connect(tmp_path / "ledger.db") as conn:
         assert conn.execute("SELECT count(*), count(DISTINCT seq), max(number) FROM attempt").fetchone() == (
             total,
             total,
             1,
         )
-        standing = conn.execute("SELECT DISTINCT disposition, attempt, fence FROM delivery_state").fetchall()
-        assert standing == [(Disposition.DELIVERED, 1, 1)]
+        states = conn.execute("SELECT DISTINCT disposition, attempt, fence FROM delivery_state").fetchall()
+        assert states == [(Disposition.DELIVERED, 1, 1)]
         assert conn.execute("SELECT sum(duplicates), sum(conflicts) FROM repeat_count").fetchone() == (
             2 * total,
             0,
@@ -67,9 +67,9 @@ def test_a_ledger_made_by_four_processes_at_once_is_made_once(tmp_path: Path) ->
 def test_a_duplicate_waits_for_the_first_and_takes_its_place_if_it_rolls_back(tmp_path: Path) -> None:
     """O-30: no enqueue is skipped for the sake of one that never committed."""
     subject = open_sqlite(tmp_path, HostClock(ManualTime()), fresh=True)
-    others = [open_sqlite(tmp_path, HostClock(ManualTime()), fresh=False) for _ in range(5)]
+    other_ledgers = [open_sqlite(tmp_path, HostClock(ManualTime()), fresh=False) for _ in range(5)]
     decided: list[str] = []
-    writing = [threading.Event() for _ in others]
+    writing = [threading.Event() for _ in other_ledgers]
     holder = connect(tmp_path / "ledger.db")
     holder.execute("BEGIN IMMEDIATE")
     tx = RawTx(holder)
@@ -77,10 +77,10 @@ def test_a_duplicate_waits_for_the_first_and_takes_its_place_if_it_rolls_back(tm
 
     def accept(number: int) -> None:
         writing[number].set()
-        made = others[number].transact_sync(
+        jobs = other_ledgers[number].transact_sync(
             lambda tx, now: enqueue.accept(tx, now, [work()], path="library", producer=f"p{number}")
         )
-        decided.append(made[0].decided.value)
+        decided.append(jobs[0].decided.value)
 
     threads = [threading.Thread(target=accept, args=(number,)) for number in range(5)]
     for thread in threads:
@@ -93,14 +93,14 @@ def test_a_duplicate_waits_for_the_first_and_takes_its_place_if_it_rolls_back(tm
     for thread in threads:
         thread.join(30)
     assert sorted(decided) == ["created", *["duplicate"] * 4]
-    for one in (subject, *others):
-        one.close()
+    for ledger in (subject, *other_ledgers):
+        ledger.close()
 
 
 @pytest.mark.promise("ledger-readers-not-blocked")
 def test_reading_and_writing_do_not_wait_for_each_other(tmp_path: Path) -> None:
     subject = open_sqlite(tmp_path, HostClock(ManualTime()), fresh=True)
-    other = open_sqlite(tmp_path, HostClock(ManualTime()), fresh=False)
+    reader = open_sqlite(tmp_path, HostClock(ManualTime()), fresh=False)
 
     def accept(key: str) -> int:
         return subject.transact_sync(lambda tx, now: enqueue.accept(tx, now, [work(key)], path="", producer="")[0].seq)
@@ -115,35 +115,35 @@ def test_reading_and_writing_do_not_wait_for_each_other(tmp_path: Path) -> None:
         return before, tx.rows("SELECT count(*) FROM delivery")[0][0]  # type: ignore[attr-defined]
 
     accept("a")
-    assert other.read_sync(read_while_others_write) == (1, 1), "one snapshot, and the writes went through"
-    assert count(other) == 3
+    assert reader.read_sync(read_while_others_write) == (1, 1), "one snapshot, and the writes went through"
+    assert count(reader) == 3
 
     def write_while_others_read(tx: RawTx, now: int) -> int:
         enqueue.accept(tx, now, [work("d")], path="", producer="")
-        return count(other)
+        return count(reader)
 
     assert subject.transact_sync(write_while_others_read) == 3, "read at once, and nothing uncommitted"
-    assert count(other) == 4
-    for one in (subject, other):
-        one.close()
+    assert count(reader) == 4
+    for open_ledger in (subject, reader):
+        open_ledger.close()
 
 
 @pytest.mark.promise("ledger-all-or-nothing")
-def test_nothing_between_ready_and_leased_is_ever_visible(tmp_path: Path) -> None:
+def test_reservation_is_atomic_to_other_readers(tmp_path: Path) -> None:
     """O-41: before the commit others see it waiting and uncharged, after it leased and charged."""
     from redrive.domain import identity
     from redrive.ledger.sqlite import reserve as hot
 
     subject = open_sqlite(tmp_path, HostClock(ManualTime()), fresh=True)
-    other = open_sqlite(tmp_path, HostClock(ManualTime()), fresh=False)
+    reader = open_sqlite(tmp_path, HostClock(ManualTime()), fresh=False)
     subject.transact_sync(lambda tx, now: enqueue.accept(tx, now, [work()], path="", producer=""))
 
-    def seen() -> tuple[int, ...]:
+    def visible_state() -> tuple[int, ...]:
         text = "SELECT disposition, attempt, fence FROM delivery_state"
-        return tuple(other.read_sync(lambda tx: tx.rows(text))[0])
+        return tuple(reader.read_sync(lambda tx: tx.rows(text))[0])
 
     def operation(tx: RawTx, now: int) -> list[tuple[int, ...]]:
-        before = seen()
+        before = visible_state()
         assert (
             len(
                 hot.reserve(
@@ -152,46 +152,46 @@ def test_nothing_between_ready_and_leased_is_ever_visible(tmp_path: Path) -> Non
             )
             == 1
         )
-        return [before, seen()]
+        return [before, visible_state()]
 
     assert subject.transact_sync(operation) == [(0, 0, 0), (0, 0, 0)]
-    assert seen() == (1, 1, 1)
-    for one in (subject, other):
-        one.close()
+    assert visible_state() == (1, 1, 1)
+    for ledger in (subject, reader):
+        ledger.close()
 
 
 def test_a_read_before_a_write_in_a_deferred_transaction_is_explained(tmp_path: Path) -> None:
     """O-49: SQLite refuses it at once, whatever the wait; as the first statement the tick takes the lock."""
     subject = open_sqlite(tmp_path, HostClock(ManualTime()), fresh=True)
     path = tmp_path / "ledger.db"
-    callers = connect(path)
-    tx = RawTx(callers)
-    callers.execute("BEGIN")
+    caller_conn = connect(path)
+    tx = RawTx(caller_conn)
+    caller_conn.execute("BEGIN")
     tx.rows("SELECT count(*) FROM delivery")
     subject.transact_sync(lambda tx, now: enqueue.accept(tx, now, [work("other")], path="", producer=""))
     with pytest.raises(LedgerBusy, match="first read") as caught, translated(path):
         enqueue.tick(tx, 1)
     assert caught.value.hint is not None
     assert "BEGIN IMMEDIATE" in caught.value.hint
-    callers.execute("ROLLBACK")
+    caller_conn.execute("ROLLBACK")
 
-    callers.execute("BEGIN")
+    caller_conn.execute("BEGIN")
     now = enqueue.tick(tx, 1)
     enqueue.accept(tx, now, [work("k")], path="session", producer="p")
-    callers.execute("COMMIT")
-    callers.close()
+    caller_conn.execute("COMMIT")
+    caller_conn.close()
     assert len(subject.read_sync(lambda tx: tx.rows("SELECT seq FROM delivery"))) == 2
     subject.close()
 
 
 def test_an_enqueue_in_the_callers_transaction_is_rolled_back_with_it(tmp_path: Path) -> None:
     subject = open_sqlite(tmp_path, HostClock(ManualTime()), fresh=True)
-    with closing(connect(tmp_path / "ledger.db")) as callers:
-        tx = RawTx(callers)
+    with closing(connect(tmp_path / "ledger.db")) as caller_conn:
+        tx = RawTx(caller_conn)
         for end in ("ROLLBACK", "COMMIT"):
             assert subject.read_sync(lambda tx: tx.rows("SELECT seq FROM identity")) == []
-            callers.execute("BEGIN")
+            caller_conn.execute("BEGIN")
             enqueue.accept(tx, enqueue.tick(tx, 1), [work("k")], path="session", producer="p")
-            callers.execute(end)
+            caller_conn.execute(end)
     assert subject.read_sync(lambda tx: tx.rows("SELECT seq FROM identity")) == [(1,)]
     subject.close()

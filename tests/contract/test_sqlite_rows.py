@@ -23,7 +23,7 @@ from tests.contract.harness import (
     ManualTime,
     event,
 )
-from tests.contract.sqlite_subject import SqliteSubject, accept, close, everything, open_sqlite, reserve
+from tests.contract.sqlite_subject import SqliteSubject, accept, all_rows, close, open_sqlite, reserve
 
 from redrive.domain import identity
 from redrive.domain.delivery import EventToInsert, NewDelivery
@@ -42,9 +42,9 @@ def time() -> ManualTime:
 
 @pytest.fixture
 def subject(tmp_path: Path, time: ManualTime) -> Iterator[SqliteSubject]:
-    made = open_sqlite(tmp_path, HostClock(time), fresh=True)
-    yield made
-    made.close()
+    ledger = open_sqlite(tmp_path, HostClock(time), fresh=True)
+    yield ledger
+    ledger.close()
 
 
 # --- one bad row
@@ -53,45 +53,45 @@ def subject(tmp_path: Path, time: ManualTime) -> Iterator[SqliteSubject]:
 def with_unreadable_policies(subject: SqliteSubject, tmp_path: Path, time: ManualTime, count: int) -> list[int]:
     """Expired leases of which the first ``count`` have a policy that this release cannot read."""
 
-    strange = replace(PATIENT, max_attempts=97)  # no other test has it: a process reads each policy once
-    accept(subject, *(f"bad{n}" for n in range(count)), policy=strange)
+    unique_policy = replace(PATIENT, max_attempts=97)  # no other test has it: a process reads each policy once
+    accept(subject, *(f"bad{n}" for n in range(count)), policy=unique_policy)
     accept(subject, "good1", "good2")
     leases = reserve(subject)
     time.now += LEASE
-    with raw(tmp_path) as conn:
+    with raw_connection(tmp_path) as conn:
         conn.execute("DROP TRIGGER policy_no_update")
         conn.execute(
             """UPDATE policy SET spec = '{"max_attempts":9,"moon_phase":"full"}' WHERE version = ?""",
-            (strange.version,),
+            (unique_policy.version,),
         )
     return [lease.seq for lease in leases]
 
 
-def raw(tmp_path: Path) -> Any:
+def raw_connection(tmp_path: Path) -> Any:
     return closing(connect(tmp_path / "ledger.db"))
 
 
 @pytest.mark.promise("worker-raising-row")
-def test_a_row_that_cannot_be_reaped_stops_no_other(
+def test_row_that_cannot_be_reaped_does_not_block_others(
     subject: SqliteSubject, tmp_path: Path, time: ManualTime, caplog: pytest.LogCaptureFixture
 ) -> None:
     seqs = with_unreadable_policies(subject, tmp_path, time, 3)
-    one_pass = asyncio.run(subject.reap(2, [0.0], [JOB]))
-    assert (one_pass.expired_leases, one_pass.more) == (2, True), "the bad ones take up no room in a pass"
+    first_pass = asyncio.run(subject.reap(2, [0.0], [JOB]))
+    assert (first_pass.expired_leases, first_pass.more) == (2, True), "the bad ones take up no room in a pass"
     states = [asyncio.run(subject.state(seq)).disposition.label for seq in seqs]
     assert states == ["leased"] * 3 + ["waiting"] * 2
     (error,) = [record for record in caplog.records if record.levelno == logging.ERROR]
     assert f"expire delivery {seqs[0]} " in error.getMessage()
-    again = asyncio.run(subject.reap(2, [0.0], [JOB]))
-    assert (again.expired_leases, again.more) == (0, False), "and nobody spins on them"
+    second_pass = asyncio.run(subject.reap(2, [0.0], [JOB]))
+    assert (second_pass.expired_leases, second_pass.more) == (0, False), "and nobody spins on them"
 
 
 @pytest.mark.promise("worker-raising-row")
-def test_a_row_that_the_database_refuses_to_age_stops_no_other(
+def test_row_that_cannot_be_expired_does_not_block_others(
     subject: SqliteSubject, tmp_path: Path, time: ManualTime
 ) -> None:
     accept(subject, "bad", "good")
-    with raw(tmp_path) as conn:
+    with raw_connection(tmp_path) as conn:
         conn.execute(
             "INSERT INTO dead_letter SELECT NULL, seq, 0, 'open', handler, tenant, scope, destination, 'x', 'y', 0, "
             "NULL, NULL, 0, 1, 1 FROM delivery WHERE seq = 1"
@@ -101,19 +101,17 @@ def test_a_row_that_the_database_refuses_to_age_stops_no_other(
     assert [asyncio.run(subject.state(seq)).disposition.label for seq in (1, 2)] == ["waiting", "dead"]
 
 
-def test_a_policy_that_somebody_changed_on_one_ledger_is_as_it_was_on_another(
-    subject: SqliteSubject, tmp_path: Path, time: ManualTime
-) -> None:
-    own = replace(PATIENT, max_attempts=96)
+def test_policy_cache_is_not_shared_between_ledgers(subject: SqliteSubject, tmp_path: Path, time: ManualTime) -> None:
+    policy = replace(PATIENT, max_attempts=96)
     (tmp_path / "other").mkdir()
-    with closing(open_sqlite(tmp_path / "other", HostClock(time), fresh=True)) as other:
-        for ledger in (subject, other):
-            accept(ledger, "a", policy=own)
-        with raw(tmp_path) as conn:
+    with closing(open_sqlite(tmp_path / "other", HostClock(time), fresh=True)) as other_ledger:
+        for ledger in (subject, other_ledger):
+            accept(ledger, "a", policy=policy)
+        with raw_connection(tmp_path) as conn:
             conn.execute("DROP TRIGGER policy_no_update")
-            conn.execute("UPDATE policy SET spec = ? WHERE version = ?", (PATIENT.spec(), own.version))
-        assert asyncio.run(subject.policy(own.version)) == PATIENT
-        assert asyncio.run(other.policy(own.version)) == own
+            conn.execute("UPDATE policy SET spec = ? WHERE version = ?", (PATIENT.spec(), policy.version))
+        assert asyncio.run(subject.policy(policy.version)) == PATIENT
+        assert asyncio.run(other_ledger.policy(policy.version)) == policy
 
 
 # --- below the triggers
@@ -124,7 +122,7 @@ def test_the_check_holds_without_the_triggers(subject: SqliteSubject, tmp_path: 
     """The budget is a CHECK of the table, not only a rule of a trigger."""
     accept(subject, "a")
     reserve(subject)
-    with raw(tmp_path) as conn:
+    with raw_connection(tmp_path) as conn:
         conn.execute("DROP TRIGGER delivery_state_legal")
         for change in ("attempt = 4", "attempt = -1", "attempt = 0", "max_attempts = 0", "max_attempts = 1001"):
             with pytest.raises(sqlite3.IntegrityError, match="CHECK"):
@@ -143,10 +141,10 @@ def test_an_entry_cannot_be_replaced(subject: SqliteSubject, table: str) -> None
     subject.transact_sync(lambda tx, now: enqueue.accept_events(tx, now, events, path="", producer=""))
     leases = reserve(subject)
     close(subject, [(leases[0], PERMANENT), (leases[1], OWN_FAULT)])
-    before = everything(subject)
+    before = all_rows(subject)
     with pytest.raises(Exception, match="redrive: "):
         subject.transact_sync(lambda tx, now: tx.run(f"INSERT OR REPLACE INTO {table} SELECT * FROM {table}"))
-    assert everything(subject) == before
+    assert all_rows(subject) == before
 
 
 @pytest.mark.promise("budget-check-constraint")

@@ -26,9 +26,9 @@ from redrive.ledger.sqlite.tx import RawTx
 
 @pytest.fixture
 def subject(tmp_path: Path) -> Iterator[SqliteSubject]:
-    made = open_sqlite(tmp_path, HostClock(ManualTime()), fresh=True)
-    yield made
-    made.close()
+    ledger = open_sqlite(tmp_path, HostClock(ManualTime()), fresh=True)
+    yield ledger
+    ledger.close()
 
 
 def accepting(key: str) -> Callable[[RawTx, int], int]:
@@ -84,21 +84,21 @@ def test_a_failing_operation_of_a_group_undoes_only_itself(subject: SqliteSubjec
     assert traced.count("COMMIT") == 2, "the one that opened the group, and all six together"
 
 
-def test_a_database_error_of_one_operation_is_its_own_too(subject: SqliteSubject) -> None:
+def test_database_error_in_one_operation_does_not_affect_the_group(subject: SqliteSubject) -> None:
     with one_group(subject):
-        bad = subject.writer.submit(lambda tx, now: tx.run("DELETE FROM identity WHERE seq = 1"), "x")
-        good = subject.writer.submit(accepting("k"), "enqueue")
-        worse = subject.writer.submit(lambda tx, now: tx.run("DELETE FROM identity"), "x")
-    assert bad.result(10) == 0
-    assert good.result(10) == 1
+        empty_delete = subject.writer.submit(lambda tx, now: tx.run("DELETE FROM identity WHERE seq = 1"), "x")
+        enqueued = subject.writer.submit(accepting("k"), "enqueue")
+        refused_delete = subject.writer.submit(lambda tx, now: tx.run("DELETE FROM identity"), "x")
+    assert empty_delete.result(10) == 0
+    assert enqueued.result(10) == 1
     with pytest.raises(LedgerError, match="identity is insert-only"):
-        worse.result(10)
+        refused_delete.result(10)
     assert keys(subject) == ["k"]
 
 
 @pytest.mark.promise("ledger-durable")
 def test_fifty_coroutines_share_one_commit(subject: SqliteSubject) -> None:
-    async def many() -> list[int]:
+    async def enqueue_concurrently() -> list[int]:
         with one_group(subject) as statements:
             waiting = [asyncio.create_task(subject.transact(accepting(f"k{n}"))) for n in range(50)]
             await asyncio.sleep(0)
@@ -106,7 +106,7 @@ def test_fifty_coroutines_share_one_commit(subject: SqliteSubject) -> None:
         return await asyncio.gather(*waiting)
 
     traced: list[list[str]] = []
-    assert len(set(asyncio.run(many()))) == 50
+    assert len(set(asyncio.run(enqueue_concurrently()))) == 50
     assert traced[0].count("COMMIT") == 2
     assert "BEGIN" not in traced[0], "each transaction takes the write lock first"
 
@@ -142,7 +142,7 @@ def test_a_group_that_cannot_commit_fails_for_each_of_its_operations(subject: Sq
     assert subject.transact_sync(accepting("a")) == 1, "and the writer goes on"
 
 
-def test_what_is_queued_is_finished_before_the_ledger_closes(tmp_path: Path) -> None:
+def test_queued_operations_finish_before_the_ledger_closes(tmp_path: Path) -> None:
     host = HostClock(ManualTime())
     subject = open_sqlite(tmp_path, host, fresh=True)
     futures = [subject.writer.submit(accepting(f"k{n}"), "enqueue") for n in range(100)]
@@ -154,32 +154,32 @@ def test_what_is_queued_is_finished_before_the_ledger_closes(tmp_path: Path) -> 
     subject.close()
 
 
-def test_a_listeners_fault_reaches_nobody_who_waits(subject: SqliteSubject, caplog: pytest.LogCaptureFixture) -> None:
-    heard: list[str] = []
+def test_commit_listener_error_does_not_reach_callers(subject: SqliteSubject, caplog: pytest.LogCaptureFixture) -> None:
+    notifications: list[str] = []
 
     def broken(point: str) -> None:
         raise Fault
 
-    subject.writer.on_commit += [broken, heard.append]
+    subject.writer.on_commit += [broken, notifications.append]
     assert subject.transact_sync(accepting("a")) == 1
     assert subject.transact_sync(accepting("b")) == 2
-    assert heard == ["operator", "operator"]
+    assert notifications == ["operator", "operator"]
     assert [record.levelno for record in caplog.records] == [logging.ERROR] * 2
 
 
-def test_a_listener_hears_only_of_what_was_committed(subject: SqliteSubject) -> None:
-    heard: list[str] = []
-    subject.writer.on_commit.append(heard.append)
+def test_commit_listener_is_notified_only_of_commits(subject: SqliteSubject) -> None:
+    notifications: list[str] = []
+    subject.writer.on_commit.append(notifications.append)
     with pytest.raises(Fault):
         subject.transact_sync(failing("a"), "first")
     subject.transact_sync(accepting("b"), "second")
-    assert heard == ["second"]
+    assert notifications == ["second"]
 
 
 def test_a_future_that_was_cancelled_does_not_stop_the_writer(subject: SqliteSubject) -> None:
     with one_group(subject):
-        given_up = subject.writer.submit(accepting("a"), "enqueue")
-        assert given_up.cancel()
+        cancelled = subject.writer.submit(accepting("a"), "enqueue")
+        assert cancelled.cancel()
     assert subject.transact_sync(accepting("b")) == 2
     assert keys(subject) == ["a", "b"]
 
@@ -192,7 +192,7 @@ def test_a_writer_whose_thread_could_not_be_started_starts_with_the_next_operati
     assert keys(subject) == ["b"]
 
 
-def test_a_loop_that_is_gone_does_not_stop_the_writer(subject: SqliteSubject) -> None:
+def test_closed_event_loop_does_not_stop_the_writer(subject: SqliteSubject) -> None:
     async def leave_it_behind() -> None:
         task = asyncio.ensure_future(subject.transact(accepting("a")))
         await asyncio.sleep(0)
@@ -254,66 +254,68 @@ def on_checkpoint(subject: SqliteSubject, monkeypatch: pytest.MonkeyPatch, call:
 @pytest.mark.promise("ledger-checkpoint")
 def test_nobody_commits_during_a_checkpoint(subject: SqliteSubject, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(writer, "_CHECKPOINT_BYTES", 64 * 1024)
-    other = sqlite3.connect(subject.path, timeout=0, isolation_level=None, check_same_thread=False)
-    answers = []
+    other_conn = sqlite3.connect(subject.path, timeout=0, isolation_level=None, check_same_thread=False)
+    write_results = []
 
     def write() -> None:
         try:
-            other.execute("BEGIN IMMEDIATE")
-            other.execute("ROLLBACK")
-            answers.append("written")
+            other_conn.execute("BEGIN IMMEDIATE")
+            other_conn.execute("ROLLBACK")
+            write_results.append("written")
         except sqlite3.OperationalError as exc:
-            answers.append(exc.sqlite_errorname)
+            write_results.append(exc.sqlite_errorname)
 
     on_checkpoint(subject, monkeypatch, write)
     for n in range(64):
         subject.transact_sync(accepting(f"k{n}"))
     write()
-    other.close()
-    assert set(answers[:-1]) == {"SQLITE_BUSY"}
-    assert answers[-1] == "written"
+    other_conn.close()
+    assert set(write_results[:-1]) == {"SQLITE_BUSY"}
+    assert write_results[-1] == "written"
 
 
-def test_a_checkpoint_that_others_prevent_is_made_soon(subject: SqliteSubject, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_blocked_checkpoint_is_retried_at_the_next_commit(
+    subject: SqliteSubject, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(writer, "_CHECKPOINT_BYTES", 64 * 1024)
-    other = sqlite3.connect(subject.path, timeout=0, isolation_level=None, check_same_thread=False)
-    made: list[bool] = []
-    on_checkpoint(subject, monkeypatch, lambda: made.append(True))
+    other_conn = sqlite3.connect(subject.path, timeout=0, isolation_level=None, check_same_thread=False)
+    checkpoints: list[bool] = []
+    on_checkpoint(subject, monkeypatch, lambda: checkpoints.append(True))
 
     def begin(point: str) -> None:
-        other.execute("BEGIN IMMEDIATE")
+        other_conn.execute("BEGIN IMMEDIATE")
 
     subject.writer.on_commit.append(begin)
     for n in range(40):
         subject.transact_sync(accepting(f"k{n}"))
-        other.execute("ROLLBACK")
-    assert not made
+        other_conn.execute("ROLLBACK")
+    assert not checkpoints
     subject.writer.on_commit.remove(begin)
     subject.transact_sync(accepting("last"))
-    other.close()
-    assert made
+    other_conn.close()
+    assert checkpoints
 
 
-def test_an_emptied_log_is_not_moved_again(subject: SqliteSubject, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_emptied_wal_is_not_checkpointed_again(subject: SqliteSubject, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its file stays as long as it ever was."""
     monkeypatch.setattr(writer, "_CHECKPOINT_BYTES", 512 * 1024)
-    made: list[bool] = []
-    on_checkpoint(subject, monkeypatch, lambda: made.append(True))
-    works = [work(f"k{n}") for n in range(2000)]
-    subject.transact_sync(lambda tx, now: enqueue.accept(tx, now, works, path="library", producer="p"))
+    checkpoints: list[bool] = []
+    on_checkpoint(subject, monkeypatch, lambda: checkpoints.append(True))
+    jobs = [work(f"k{n}") for n in range(2000)]
+    subject.transact_sync(lambda tx, now: enqueue.accept(tx, now, jobs, path="library", producer="p"))
 
     def commit(times: int) -> int:
-        made.clear()
+        checkpoints.clear()
         for _ in range(times):
             subject.transact_sync(lambda tx, now: enqueue.count_rejections(tx, {"invalid_input": 1}))
-        return len(made)
+        return len(checkpoints)
 
     assert commit(32) == 1
     assert subject.path.with_name(subject.path.name + "-wal").stat().st_size > 512 * 1024
     assert commit(64) == 0
 
 
-def test_the_log_is_moved_into_the_file_and_used_again(subject: SqliteSubject, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_wal_is_checkpointed_and_reused(subject: SqliteSubject, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(writer, "_CHECKPOINT_BYTES", 64 * 1024)
     wal = subject.path.with_name(subject.path.name + "-wal")
     sizes = set()

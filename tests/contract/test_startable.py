@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.contract.reads_support import LEDGERS, Desk, opened, place
+from tests.contract.reads_support import LEDGERS, LedgerHarness, ledger_location, opened
 from tests.exposition import read
 
 from redrive.domain.gates import Gate, GateKind
@@ -25,53 +25,55 @@ SELECT sum(pg_stat_get_xact_tuples_returned(oid))::bigint FROM pg_class WHERE st
 
 
 @pytest.fixture(params=LEDGERS)
-def desk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Desk]:
-    with opened(place(request, tmp_path)) as made:
-        yield made
+def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHarness]:
+    with opened(ledger_location(request, tmp_path)) as ledger_harness:
+        yield ledger_harness
 
 
-def enqueue(desk: Desk, count: int, destinations: int = 1) -> None:
-    items = [desk.item(str(n), destination=f"d{n % destinations}") for n in range(count)]
-    desk.ledger.take(EnqueueRequest("library", "tests", items), {})
+def enqueue(harness: LedgerHarness, count: int, destinations: int = 1) -> None:
+    items = [harness.item(str(n), destination=f"d{n % destinations}") for n in range(count)]
+    harness.ledger.take(EnqueueRequest("library", "tests", items), {})
 
 
-def due(desk: Desk) -> tuple[Count, Count]:
-    view = desk.ledger.read_sync(lambda tx: fleet.due(tx, desk.now))
+def due_and_startable(harness: LedgerHarness) -> tuple[Count, Count]:
+    view = harness.ledger.read_sync(lambda tx: fleet.due(tx, harness.now))
     return view.due, view.startable
 
 
-def test_a_concurrency_limit_bounds_the_startable_deliveries(desk: Desk) -> None:
-    enqueue(desk, 30)
-    assert due(desk) == (Count(30), Count(30))
-    Limits(desk.ledger).set(Gate(GateKind.DESTINATION, "d0"), concurrency=2)
-    assert due(desk) == (Count(30), Count(2))
-    assert read(exposition(desk.ledger))("redrive_deliveries_startable") == 2
-    assert Overview(desk.ledger).situation(DAY).startable == Count(2)
-    assert len(desk.reserve(10)) == 2
-    assert due(desk) == (Count(28), Count(0))
-    desk.enqueue("unlimited")
-    assert due(desk) == (Count(29), Count(1))
+def test_a_concurrency_limit_bounds_the_startable_deliveries(harness: LedgerHarness) -> None:
+    enqueue(harness, 30)
+    assert due_and_startable(harness) == (Count(30), Count(30))
+    Limits(harness.ledger).set(Gate(GateKind.DESTINATION, "d0"), concurrency=2)
+    assert due_and_startable(harness) == (Count(30), Count(2))
+    assert read(exposition(harness.ledger))("redrive_deliveries_startable") == 2
+    assert Overview(harness.ledger).situation(DAY).startable == Count(2)
+    assert len(harness.reserve(10)) == 2
+    assert due_and_startable(harness) == (Count(28), Count(0))
+    harness.enqueue("unlimited")
+    assert due_and_startable(harness) == (Count(29), Count(1))
 
 
-def test_the_count_is_a_lower_bound_with_too_many_limits(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    enqueue(desk, 30, destinations=3)
+def test_the_count_is_a_lower_bound_with_too_many_limits(
+    harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    enqueue(harness, 30, destinations=3)
     for n in range(3):
-        Limits(desk.ledger).set(Gate(GateKind.DESTINATION, f"d{n}"), concurrency=4)
-    assert due(desk)[1] == Count(12)
+        Limits(harness.ledger).set(Gate(GateKind.DESTINATION, f"d{n}"), concurrency=4)
+    assert due_and_startable(harness)[1] == Count(12)
     monkeypatch.setattr(startable, "COUNTED_GROUPS", 2)
-    assert due(desk)[1] == Count(9, more=True)
+    assert due_and_startable(harness)[1] == Count(9, more=True)
 
 
 @pytest.mark.full
 def test_postgres_reads_each_row_a_few_times_before_analyze(database: str) -> None:
-    with opened(database) as desk:
-        enqueue(desk, 20_000, destinations=200)
-        Limits(desk.ledger).set(Gate(GateKind.HANDLER, "job"), concurrency=2)
-        Pausing(desk.ledger).pause(Gate(GateKind.DESTINATION, "d0"), reason="test")
+    with opened(database) as harness:
+        enqueue(harness, 20_000, destinations=200)
+        Limits(harness.ledger).set(Gate(GateKind.HANDLER, "job"), concurrency=2)
+        Pausing(harness.ledger).pause(Gate(GateKind.DESTINATION, "d0"), reason="test")
 
         def rows_read(tx: Tx) -> int:
             before = tx.rows(ROWS_READ)[0][0]
-            assert fleet.due(tx, desk.now).startable == Count(2)
+            assert fleet.due(tx, harness.now).startable == Count(2)
             return tx.rows(ROWS_READ)[0][0] - before
 
-        assert 20_000 <= desk.ledger.read_sync(rows_read) < 10 * 20_000
+        assert 20_000 <= harness.ledger.read_sync(rows_read) < 10 * 20_000

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.acceptance.engine_support import FAST, until, working
+from tests.acceptance.engine_support import FAST, running_worker, until
 
 from redrive import Context, Redrive
 from redrive.domain.gates import Gate, GateKind
@@ -43,7 +43,7 @@ def test_no_worker_retries_a_stuck_attempt(tmp_path: Path, request: pytest.Fixtu
         first.enqueue("blocks", key=2)
 
         async def main() -> None:
-            async with working(first), working(second):
+            async with running_worker(first), running_worker(second):
                 try:
                     await until(lambda: first.operations.status().stuck_handlers == {"blocks": 1, "suppresses": 1})
                     await asyncio.sleep(settings.lease_s)

@@ -8,8 +8,8 @@ from dataclasses import replace
 
 import pytest
 from tests.acceptance.cli_rig import ok, run
-from tests.acceptance.console_rig import night
-from tests.contract.reads_support import BUSY, LEDGERS, OK, OWN_FAULT, UNSURE, place
+from tests.acceptance.console_rig import console_rig
+from tests.contract.reads_support import BUSY, LEDGERS, OK, OWN_FAULT, UNSURE, ledger_location
 
 from redrive import Permanent, Policy, Retry
 from redrive.domain.gates import Gate, GateKind
@@ -25,35 +25,35 @@ from redrive.simulation.scenario import load
 STEP = 10 * MINUTE
 STEADY = Policy(max_attempts=8, base=STEP, factor=1, jitter="none")
 QUICK = Policy(max_attempts=8, jitter="none")
-on_sqlite = pytest.mark.parametrize("here", ["sqlite"], indirect=True)
+on_sqlite = pytest.mark.parametrize("deployment", ["sqlite"], indirect=True)
 
 
 @pytest.fixture(params=LEDGERS)
-def here(request, tmp_path, monkeypatch):
+def deployment(request, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    with night(place(request, tmp_path)) as made:
-        yield made
+    with console_rig(ledger_location(request, tmp_path)) as new_scenario:
+        yield new_scenario
 
 
-def arguments(here, *more):
-    return "tune", "--ledger", here.app.url, "--environment", "test", *more
+def arguments(deployment, *extra_args):
+    return "tune", "--ledger", deployment.app.url, "--environment", "test", *extra_args
 
 
-def tuned(here, *more):
-    (finding,) = ok(*arguments(here, "-o", "json", *more)).json["items"]
+def run_tune(deployment, *extra_args):
+    (finding,) = ok(*arguments(deployment, "-o", "json", *extra_args)).json["items"]
     return finding
 
 
-def run_jobs(here, batches, policy=STEADY, down_for=0):
+def run_jobs(deployment, batches, policy=STEADY, down_for=0):
     """Enqueue a batch and run a worker every ten minutes. A payload is the attempt that succeeds, or 0 for none."""
-    app, up_at = here.app, here.desk.now + down_for
+    app, up_at = deployment.app, deployment.desk.now + down_for
     app.worker_settings = replace(app.worker_settings, solo_children=0)
 
     @app.handler("export", policy=policy)
     async def export(ctx, needed):
         if not needed:
             raise Permanent("rejected")
-        if ctx.attempt < needed or here.desk.now < up_at:
+        if ctx.attempt < needed or deployment.desk.now < up_at:
             raise Retry
 
     for step in range(100):
@@ -61,164 +61,173 @@ def run_jobs(here, batches, policy=STEADY, down_for=0):
             app.enqueue("export", needed, key=f"{step}-{number}")
         if asyncio.run(app.work(burst=True)).next_due_at is None and step >= len(batches):
             break
-        here.desk.pass_time(STEP)
+        deployment.desk.pass_time(STEP)
 
 
-def send(here, *outcomes):
+def send(deployment, *outcomes):
     """Publish a webhook, and record one outcome per attempt as soon as it is due."""
-    here.desk.pass_time(STEP)
-    here.publish()
+    deployment.desk.pass_time(STEP)
+    deployment.publish()
     for outcome in outcomes:
-        here.desk.attempt(outcome)
+        deployment.desk.attempt(outcome)
 
 
-def flaky_destination(here, policy=QUICK):
-    here.destination("crm", policy=policy)
+def flaky_destination(deployment, policy=QUICK):
+    deployment.destination("crm", policy=policy)
     for number in range(30):
-        send(here, *([BUSY] if number % 3 else [UNSURE, BUSY]), OK)
+        send(deployment, *([BUSY] if number % 3 else [UNSURE, BUSY]), OK)
 
 
-def test_it_finds_the_end_of_a_transient_tail_among_permanent_failures(here):
-    run_jobs(here, [[1, 0, needed] for needed in [2] * 20 + [99] * 2 + [3] * 8 + [4] * 2])
-    found = tuned(here, "--handler", "export")
-    budget = found["recommendation"]
+def test_tune_finds_the_end_of_a_transient_tail_among_permanent_failures(deployment):
+    run_jobs(deployment, [[1, 0, needed] for needed in [2] * 20 + [99] * 2 + [3] * 8 + [4] * 2])
+    finding = run_tune(deployment, "--handler", "export")
+    budget = finding["recommendation"]
     assert (budget["max_attempts"], budget["cap_us"], budget["max_age_us"]) == (4, STEP, HOUR)
-    assert (budget["attempts_saved"], budget["recoveries_lost"], found["incidents"]) == (8, 0, 32)
-    assert [row["cumulative"] * 32 for row in found["by_attempt"]] == [20, 28, 30, 30, 30, 30, 30]
-    assert [row["cumulative"] * 32 for row in found["by_age"]] == [20, 30]
-    assert found["change"]["kind"] == "python"
-    assert tuned(here, "--target", "90")["recommendation"]["max_attempts"] == 3
+    assert (budget["attempts_saved"], budget["recoveries_lost"], finding["incidents"]) == (8, 0, 32)
+    assert [row["cumulative"] * 32 for row in finding["by_attempt"]] == [20, 28, 30, 30, 30, 30, 30]
+    assert [row["cumulative"] * 32 for row in finding["by_age"]] == [20, 30]
+    assert finding["change"]["kind"] == "python"
+    assert run_tune(deployment, "--target", "90")["recommendation"]["max_attempts"] == 3
 
 
-def test_permanent_failures_give_no_recommendation(here):
-    run_jobs(here, [[1, 0, 0]] * 3)
-    found = tuned(here)
-    assert (found["verdict"], found["change"], found["totals"]["rejected_first"]) == ("no_retryable_failures", None, 6)
+def test_permanent_failures_give_no_recommendation(deployment):
+    run_jobs(deployment, [[1, 0, 0]] * 3)
+    finding = run_tune(deployment)
+    assert (finding["verdict"], finding["change"], finding["totals"]["rejected_first"]) == (
+        "no_retryable_failures",
+        None,
+        6,
+    )
 
 
 @pytest.mark.promise("tune-admits-uncertainty")
-def test_one_long_outage_is_one_observation(here):
-    run_jobs(here, [[1]] * 33, replace(STEADY, max_attempts=40), down_for=32 * STEP)
-    found = tuned(here)
-    assert (found["verdict"], found["incidents"], found["failures"]["recovered"]) == ("too_thin", 1, 32)
+def test_one_long_outage_is_one_observation(deployment):
+    run_jobs(deployment, [[1]] * 33, replace(STEADY, max_attempts=40), down_for=32 * STEP)
+    finding = run_tune(deployment)
+    assert (finding["verdict"], finding["incidents"], finding["failures"]["recovered"]) == ("too_thin", 1, 32)
 
 
 @on_sqlite
 @pytest.mark.promise("tune-admits-uncertainty")
-def test_a_tail_beyond_the_current_cap_is_reported_as_cut_off(here):
-    run_jobs(here, [[2, 3, 4]] * 32, replace(STEADY, max_attempts=3))
-    found = tuned(here)
-    assert (found["verdict"], found["recommendation"]) == ("cut_off", None)
+def test_a_tail_beyond_the_current_cap_is_reported_as_cut_off(deployment):
+    run_jobs(deployment, [[2, 3, 4]] * 32, replace(STEADY, max_attempts=3))
+    finding = run_tune(deployment)
+    assert (finding["verdict"], finding["recommendation"]) == ("cut_off", None)
 
 
 @pytest.mark.promise("tune-only-advises")
-def test_the_recommended_command_applies_the_budget(here, monkeypatch):
-    flaky_destination(here)
+def test_the_recommended_command_applies_the_budget(deployment, monkeypatch):
+    flaky_destination(deployment)
     for outcomes in ([OK], [BUSY, OK], [BUSY, OK], [OK]):
-        send(here, *outcomes)
-    found = tuned(here, "--destination", "crm")
-    assert here.app.destinations.get("crm", tenant="acme").settings.policy == QUICK
-    assert found["unknown_share"] == 10 / 76
+        send(deployment, *outcomes)
+    finding = run_tune(deployment, "--destination", "crm")
+    assert deployment.app.destinations.get("crm", tenant="acme").settings.policy == QUICK
+    assert finding["unknown_share"] == 10 / 76
     monkeypatch.setattr(attempt_history, "PAGE_DELIVERIES", 4)
     monkeypatch.setattr(attempt_history, "PAGE_ATTEMPTS", 2)
-    assert tuned(here) == tuned(here, "--destination", "crm") == found
-    command = ok(*arguments(here)).out.splitlines()[-1]
-    ok(*shlex.split(command.replace("${LEDGER_URL:?}", here.app.url))[1:])
-    applied = here.app.destinations.get("crm", tenant="acme").settings.policy
+    assert run_tune(deployment) == run_tune(deployment, "--destination", "crm") == finding
+    command = ok(*arguments(deployment)).out.splitlines()[-1]
+    ok(*shlex.split(command.replace("${LEDGER_URL:?}", deployment.app.url))[1:])
+    applied = deployment.app.destinations.get("crm", tenant="acme").settings.policy
     assert applied == replace(QUICK, max_attempts=3, cap="2s", max_age="1h")
-    send(here, BUSY, BUSY, OK)
-    again = tuned(here)
-    assert (again["change"]["kind"], again["failures"]["recovered"]) == ("none", 33)
+    send(deployment, BUSY, BUSY, OK)
+    later_finding = run_tune(deployment)
+    assert (later_finding["change"]["kind"], later_finding["failures"]["recovered"]) == ("none", 33)
 
 
-def test_deferrals_throttling_and_pauses_use_no_budget(here):
-    gate = Gate(GateKind.DESTINATION, here.destination("crm", policy=QUICK))
-    send(here, OWN_FAULT, BUSY, Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, status=429))
-    here.app.operations.pausing.pause(gate, reason="maintenance", stop_age=True)
-    here.desk.pass_time(HOUR)
-    here.app.operations.pausing.resume(gate, reason="done")
-    here.desk.pass_time(MINUTE)
-    assert here.work(OK) == 1
-    found = tuned(here)
-    totals = found["totals"]
-    assert [(row["attempt"], row["recovered"]) for row in found["by_attempt"]] == [(2, 1)]
-    assert found["by_age"] == [{"age_us": 2 * MINUTE, "cumulative": 1}]
+def test_deferrals_throttling_and_pauses_use_no_budget(deployment):
+    gate = Gate(GateKind.DESTINATION, deployment.destination("crm", policy=QUICK))
+    send(deployment, OWN_FAULT, BUSY, Outcome(OutcomeKind.RETRYABLE, Category.HTTP_429, status=429))
+    deployment.app.operations.pausing.pause(gate, reason="maintenance", stop_age=True)
+    deployment.desk.pass_time(HOUR)
+    deployment.app.operations.pausing.resume(gate, reason="done")
+    deployment.desk.pass_time(MINUTE)
+    assert deployment.work(OK) == 1
+    finding = run_tune(deployment)
+    totals = finding["totals"]
+    assert [(row["attempt"], row["recovered"]) for row in finding["by_attempt"]] == [(2, 1)]
+    assert finding["by_age"] == [{"age_us": 2 * MINUTE, "cumulative": 1}]
     assert (totals["attempts"], totals["throttled_attempts"], totals["executing_us"]) == (3, 1, 37_500)
     assert [round(totals[name] / SECOND) for name in ("queued_us", "backoff_us", "blocked_us")] == [1, 3, 3658]
 
 
-def test_waiting_for_a_first_attempt_counts_towards_the_age_unless_paused(here):
-    gate = Gate(GateKind.DESTINATION, here.destination("crm", policy=QUICK))
-    here.publish()
-    here.app.operations.pausing.pause(gate, reason="maintenance", stop_age=True)
-    here.desk.pass_time(HOUR)
-    here.app.operations.pausing.resume(gate, reason="done")
-    here.publish()
-    here.desk.pass_time(MINUTE)
-    here.work(OK)
-    totals = tuned(here)["totals"]
-    assert tuned(here, "--destination", "crm")["totals"] == totals
+def test_waiting_for_a_first_attempt_counts_towards_the_age_unless_paused(deployment):
+    gate = Gate(GateKind.DESTINATION, deployment.destination("crm", policy=QUICK))
+    deployment.publish()
+    deployment.app.operations.pausing.pause(gate, reason="maintenance", stop_age=True)
+    deployment.desk.pass_time(HOUR)
+    deployment.app.operations.pausing.resume(gate, reason="done")
+    deployment.publish()
+    deployment.desk.pass_time(MINUTE)
+    deployment.work(OK)
+    totals = run_tune(deployment)["totals"]
+    assert run_tune(deployment, "--destination", "crm")["totals"] == totals
     assert (totals["longest_wait_us"], totals["queued_us"], totals["executing_us"]) == (MINUTE, 62 * MINUTE, 25_000)
 
 
-def test_a_successful_replay_is_not_a_recovery_but_shows_that_the_budget_was_too_small(here):
-    flaky_destination(here)
-    send(here, *[BUSY] * 8)
-    send(here, OK)
-    before = tuned(here)
-    here.app.releases.start(here.app.plans.create(Selection(DeadLetterFilter(tenant="acme")), reason="fixed").id)
-    here.release()
-    after = tuned(here)
+def test_a_successful_replay_is_not_a_recovery_but_shows_that_the_budget_was_too_small(deployment):
+    flaky_destination(deployment)
+    send(deployment, *[BUSY] * 8)
+    send(deployment, OK)
+    before = run_tune(deployment)
+    deployment.app.releases.start(
+        deployment.app.plans.create(Selection(DeadLetterFilter(tenant="acme")), reason="fixed").id
+    )
+    deployment.release()
+    after = run_tune(deployment)
     assert (before["verdict"], after["verdict"]) == ("recommended", "cut_off")
     assert (before["totals"], before["by_attempt"]) == (after["totals"], after["by_attempt"])
 
 
-def test_dead_letters_that_outlive_retention_do_not_bias_the_estimate(here):
-    here.destination("crm", policy=replace(QUICK, max_attempts=2))
-    send(here, BUSY, OK)
-    send(here, BUSY, BUSY)
-    here.desk.pass_time(3 * DAY)
-    send(here, BUSY, OK)
-    assert [tuned(here, *more)["totals"]["deliveries"] for more in ((), ("--since", "2027-01-17T00:00Z"))] == [3, 1]
-    assert here.app.operations.purge(RetentionRules(delivered=DAY), actor="test").delivered == 1
-    found = tuned(here)
-    assert (found["by_attempt"][0]["cumulative"], found["caveats"][0]["code"]) == (1, "retention")
+def test_dead_letters_that_outlive_retention_do_not_bias_the_estimate(deployment):
+    deployment.destination("crm", policy=replace(QUICK, max_attempts=2))
+    send(deployment, BUSY, OK)
+    send(deployment, BUSY, BUSY)
+    deployment.desk.pass_time(3 * DAY)
+    send(deployment, BUSY, OK)
+    assert [
+        run_tune(deployment, *extra_args)["totals"]["deliveries"]
+        for extra_args in ((), ("--since", "2027-01-17T00:00Z"))
+    ] == [3, 1]
+    assert deployment.app.operations.purge(RetentionRules(delivered=DAY), actor="test").delivered == 1
+    finding = run_tune(deployment)
+    assert (finding["by_attempt"][0]["cumulative"], finding["caveats"][0]["code"]) == (1, "retention")
 
 
 @on_sqlite
 @pytest.mark.promise("tune-scenario-is-anonymous")
-def test_the_saved_scenario_and_report_contain_the_recommendation(here, tmp_path):
-    flaky_destination(here)
-    ok("limit", "set", *arguments(here)[1:], "--destination", "crm", "--rate", "5/s", "--reason", "quota")
-    ok(*arguments(here, "--save-scenario", "crm.toml", "--html", "crm.html"))
-    scenario = load("crm.toml")
-    assert (scenario.deliveries, scenario.policies["recommended"].max_attempts) == (30, 3)
-    assert scenario.limits.rate.per_second == 5
-    assert not any(private in scenario.source for private in ("crm", "acme", "example.com", "E-1"))
+def test_the_saved_scenario_and_report_contain_the_recommendation(deployment, tmp_path):
+    flaky_destination(deployment)
+    ok("limit", "set", *arguments(deployment)[1:], "--destination", "crm", "--rate", "5/s", "--reason", "quota")
+    ok(*arguments(deployment, "--save-scenario", "crm.toml", "--html", "crm.html"))
+    saved_scenario = load("crm.toml")
+    assert (saved_scenario.deliveries, saved_scenario.policies["recommended"].max_attempts) == (30, 3)
+    assert saved_scenario.limits.rate.per_second == 5
+    assert not any(private in saved_scenario.source for private in ("crm", "acme", "example.com", "E-1"))
     page = (tmp_path / "crm.html").read_text()
     assert page.rindex("Note:") < page.index("redrive destination change")
     assert (page.count("<svg"), page.count("Recommended cap: 3")) == (3, 1)
-    assert run(*arguments(here, "-o", "json", "--save-scenario", "crm.toml")).error["param"] == "save_scenario"
+    assert run(*arguments(deployment, "-o", "json", "--save-scenario", "crm.toml")).error["param"] == "save_scenario"
 
 
 @on_sqlite
-def test_rehearsals_are_left_out(here):
-    here.destination("crm")
-    send(here, OK)
-    settings = here.app.destinations.get("crm", tenant="acme").settings
-    here.app.destinations.add(TENANT, settings, tenant=TENANT)
-    assert here.app.publish("order.paid", {}, event_id="staged", tenant=TENANT).deliveries
-    here.desk.attempt(OK)
-    assert tuned(here, "--save-scenario", "crm.toml")["destination"] == "crm"
+def test_rehearsals_are_left_out(deployment):
+    deployment.destination("crm")
+    send(deployment, OK)
+    settings = deployment.app.destinations.get("crm", tenant="acme").settings
+    deployment.app.destinations.add(TENANT, settings, tenant=TENANT)
+    assert deployment.app.publish("order.paid", {}, event_id="staged", tenant=TENANT).deliveries
+    deployment.desk.attempt(OK)
+    assert run_tune(deployment, "--save-scenario", "crm.toml")["destination"] == "crm"
 
 
 @on_sqlite
-def test_invalid_options_are_named(here):
-    assert ok(*arguments(here, "-o", "json")).json == {"items": []}
-    here.destination("crm")
-    here.destination("erp")
-    send(here, OK, BUSY)
-    assert len(ok(*arguments(here, "--html", "both.html")).out.splitlines()) == 3
+def test_invalid_options_are_named(deployment):
+    assert ok(*arguments(deployment, "-o", "json")).json == {"items": []}
+    deployment.destination("crm")
+    deployment.destination("erp")
+    send(deployment, OK, BUSY)
+    assert len(ok(*arguments(deployment, "--html", "both.html")).out.splitlines()) == 3
     invalid = {
         "target": "0.99",
         "since": "soon",
@@ -228,26 +237,26 @@ def test_invalid_options_are_named(here):
         "save_scenario": "a",
     }
     for name, value in invalid.items():
-        assert run(*arguments(here, "-o", "json", f"--{name.replace('_', '-')}", value)).error["param"] == name
+        assert run(*arguments(deployment, "-o", "json", f"--{name.replace('_', '-')}", value)).error["param"] == name
 
 
-def test_the_console_draws_the_curve_from_one_page_of_history(here, monkeypatch):
-    flaky_destination(here)
-    browser, path = here.browser(tenants=["acme"]), f"/destinations/{here.ids['crm']}"
+def test_the_console_draws_the_curve_from_one_page_of_history(deployment, monkeypatch):
+    flaky_destination(deployment)
+    browser, path = deployment.browser(tenants=["acme"]), f"/destinations/{deployment.ids['crm']}"
     assert "smallest cap: 3" in browser.get(path).text
     assert "33.33,100.00 33.33,33.33 66.67,33.33 66.67,0.00" in browser.get(path).text
-    assert here.browser("other", tenants=["globex"]).get(path).status_code == 404
+    assert deployment.browser("other", tenants=["globex"]).get(path).status_code == 404
     monkeypatch.setattr(attempt_history, "PAGE_DELIVERIES", 7)
     assert "7 incidents" in browser.get(path).text
 
 
-def test_the_console_limits_a_shared_destination_to_the_selected_tenant(here):
+def test_the_console_limits_a_shared_destination_to_the_selected_tenant(deployment):
     for tenant, outcomes in {"acme": [BUSY, OK], "globex": [OK]}.items():
-        here.desk.enqueue("k", tenant=tenant, destination="mail")
+        deployment.desk.enqueue("k", tenant=tenant, destination="mail")
         for outcome in outcomes:
-            here.desk.attempt(outcome)
+            deployment.desk.attempt(outcome)
     for tenant in ("acme", "globex"):
-        here.desk.enqueue("waiting", tenant=tenant, destination="mail")
-    browser = here.browser()
+        deployment.desk.enqueue("waiting", tenant=tenant, destination="mail")
+    browser = deployment.browser()
     pages = [browser.get(f"/destinations/mail?tenant={tenant}") for tenant in ("acme", "globex")]
     assert [(page.status_code, 'id="recovery"' in page.text) for page in pages] == [(200, True), (200, False)]

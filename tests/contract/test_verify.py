@@ -29,16 +29,16 @@ from tests.contract.reads_support import (
     START,
     UNSURE,
     Churn,
-    Desk,
+    LedgerHarness,
+    ledger_location,
     opened,
-    place,
 )
-from tests.contract.redrive_support import bury, released, stepped
+from tests.contract.redrive_support import create_dead_letters, start_replay, step_replay
 
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.errors import Conflict, InvalidInput, LedgerCorrupt
-from redrive.ledger.integrity import verify as page
+from redrive.ledger.integrity import verify as verify_module
 from redrive.ledger.integrity.verify import IntegrityReport, repair_clock, verify
 from redrive.ledger.limits import gates
 from redrive.ledger.maintenance.election import take_turn
@@ -54,13 +54,13 @@ def rules(report: IntegrityReport) -> set[str]:
 
 
 @pytest.fixture(params=LEDGERS)
-def desk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Desk]:
-    with opened(place(request, tmp_path)) as made:
-        yield made
+def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHarness]:
+    with opened(ledger_location(request, tmp_path)) as ledger_harness:
+        yield ledger_harness
 
 
-only_sqlite = pytest.mark.parametrize("desk", ["sqlite"], indirect=True)
-only_postgres = pytest.mark.parametrize("desk", ["postgres"], indirect=True)
+only_sqlite = pytest.mark.parametrize("harness", ["sqlite"], indirect=True)
+only_postgres = pytest.mark.parametrize("harness", ["postgres"], indirect=True)
 
 
 # --- clean -------------------------------------------------------------------------------------------
@@ -69,52 +69,52 @@ only_postgres = pytest.mark.parametrize("desk", ["postgres"], indirect=True)
 @pytest.mark.promise("ledger-every-decision", "verify-folds", "contract-on-postgresql")
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.full_except("sqlite-0")
-def test_whatever_happens_to_deliveries_their_fold_is_their_state(desk: Desk, seed: int) -> None:
-    churn = Churn(desk, seed)
+def test_state_matches_history_after_random_operations(harness: LedgerHarness, seed: int) -> None:
+    churn = Churn(harness, seed)
     for _ in range(400):
         churn.step()
-    report = verify(desk.ledger, chunk=17, quick_check=True)
+    report = verify(harness.ledger, chunk=17, quick_check=True)
     assert report.problems == ()
     assert report.checked == len(set(churn.seqs)) > 50
 
 
 @pytest.mark.promise("verify-live", "postgres-verify")
 @pytest.mark.full_except("sqlite")
-def test_verify_raises_no_false_alarm_while_workers_work(desk: Desk) -> None:
-    churn = Churn(desk, 99)
-    failed: list[BaseException] = []
-    done = threading.Event()
-    looks = 0
+def test_verify_raises_no_false_alarm_while_workers_work(harness: LedgerHarness) -> None:
+    churn = Churn(harness, 99)
+    errors: list[BaseException] = []
+    finished = threading.Event()
+    verify_runs = 0
 
     def work() -> None:
         steps = 0
         try:
-            while steps < 300 or looks < 10:
+            while steps < 300 or verify_runs < 10:
                 churn.step()
                 steps += 1
         except BaseException as exc:
-            failed.append(exc)
+            errors.append(exc)
         finally:
-            done.set()
+            finished.set()
 
     for _ in range(50):
         churn.step()
     thread = threading.Thread(target=work)
     thread.start()
     try:
-        while not done.is_set():
-            report = verify(desk.ledger, chunk=5)
+        while not finished.is_set():
+            report = verify(harness.ledger, chunk=5)
             assert report.problems == ()
-            looks += 1
+            verify_runs += 1
     finally:
-        looks = max(looks, 10)
+        verify_runs = max(verify_runs, 10)
         thread.join(60)
-    assert not failed
-    assert verify(desk.ledger).problems == ()
+    assert not errors
+    assert verify(harness.ledger).problems == ()
 
 
-def test_an_empty_ledger_is_clean(desk: Desk) -> None:
-    assert verify(desk.ledger, quick_check=True) == IntegrityReport(0, (), 0)
+def test_an_empty_ledger_is_clean(harness: LedgerHarness) -> None:
+    assert verify(harness.ledger, quick_check=True) == IntegrityReport(0, (), 0)
 
 
 # --- planted faults ----------------------------------------------------------------------------------
@@ -136,9 +136,9 @@ NAMES = (
 )
 
 
-def tell(desk: Desk) -> dict[str, int]:
+def create_sample_deliveries(harness: LedgerHarness) -> dict[str, int]:
     """A ledger with one delivery for each thing that can become of one."""
-    story = {}
+    seqs = {}
     for name, outcomes in {
         "spent": [BUSY, BUSY, BUSY],
         "redriven": [BUSY, UNSURE, BUSY],
@@ -146,38 +146,38 @@ def tell(desk: Desk) -> dict[str, int]:
         "done": [OK],
         "known": [SEEN],
     }.items():
-        story[name] = desk.enqueue(name, handler=name, scope=f"scope of {name}").seq
-        desk.kill(outcomes, story[name])
-    desk.redrive(story["redriven"])
-    desk.attempt(BUSY, story["redriven"])
+        seqs[name] = harness.enqueue(name, handler=name, scope=f"scope of {name}").seq
+        harness.kill(outcomes, seqs[name])
+    harness.redrive(seqs["redriven"])
+    harness.attempt(BUSY, seqs["redriven"])
     for _ in range(10):
-        desk.enqueue("done", handler="done")
-    desk.enqueue("done", b"[]", handler="done")
-    story["cancelled"] = desk.enqueue("cancelled", handler="cancelled").seq
-    desk.cancel(story["cancelled"])
-    story["delivered_late"] = desk.enqueue("delivered_late", handler="delivered_late").seq
-    late = desk.attempt(UNSURE, story["delivered_late"])
-    desk.end(late, OK)
-    story["deferred"] = desk.enqueue("deferred", handler="deferred").seq
-    desk.kill([OWN_FAULT, OWN_FAULT, SHUTDOWN, OWN_FAULT, OWN_FAULT], story["deferred"])
-    story["retried"] = desk.enqueue("retried", handler="retried").seq
-    desk.attempt(BUSY, story["retried"])
-    story["unsure"] = desk.enqueue("unsure", handler="unsure").seq
-    desk.attempt(UNSURE, story["unsure"])
-    (story["held"],) = desk.publish("event-1", ["dst_1"])
-    desk.hold("dst_1", True)
-    story["leased"] = desk.enqueue("leased", handler="leased").seq
-    assert [lease.seq for lease in desk.reserve(routes=[("leased", 1)])] == [story["leased"]]
-    story["fresh"] = desk.enqueue("fresh", delay_us=HOUR).seq
+        harness.enqueue("done", handler="done")
+    harness.enqueue("done", b"[]", handler="done")
+    seqs["cancelled"] = harness.enqueue("cancelled", handler="cancelled").seq
+    harness.cancel(seqs["cancelled"])
+    seqs["delivered_late"] = harness.enqueue("delivered_late", handler="delivered_late").seq
+    late = harness.attempt(UNSURE, seqs["delivered_late"])
+    harness.end(late, OK)
+    seqs["deferred"] = harness.enqueue("deferred", handler="deferred").seq
+    harness.kill([OWN_FAULT, OWN_FAULT, SHUTDOWN, OWN_FAULT, OWN_FAULT], seqs["deferred"])
+    seqs["retried"] = harness.enqueue("retried", handler="retried").seq
+    harness.attempt(BUSY, seqs["retried"])
+    seqs["unsure"] = harness.enqueue("unsure", handler="unsure").seq
+    harness.attempt(UNSURE, seqs["unsure"])
+    (seqs["held"],) = harness.publish("event-1", ["dst_1"])
+    harness.hold("dst_1", True)
+    seqs["leased"] = harness.enqueue("leased", handler="leased").seq
+    assert [lease.seq for lease in harness.reserve(routes=[("leased", 1)])] == [seqs["leased"]]
+    seqs["fresh"] = harness.enqueue("fresh", delay_us=HOUR).seq
     for action in ("destination.disabled", "destination.enabled"):
-        desk.ledger.transact_sync(
+        harness.ledger.transact_sync(
             lambda tx, now, action=action: append_audit(tx, now, "ada", action, "dst_1", "maintenance")
         )
-    return story
+    return seqs
 
 
 @dataclass(frozen=True)
-class Told:
+class SampleLedger:
     """A closed ledger that may be damaged: it has no triggers and no checks any more that would refuse it."""
 
     place: Path | str
@@ -190,44 +190,44 @@ class Told:
 
 
 @pytest.fixture(scope="module", params=LEDGERS)
-def told(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Told]:
+def sample_ledger(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[SampleLedger]:
     if request.param == "sqlite":
         file = tmp_path_factory.mktemp("told") / "l.db"
-        story, now = written(file)
+        seqs, now = write_sample_ledger(file)
         with contextlib.closing(sqlite3.connect(file)) as conn:
             for (name,) in conn.execute("SELECT name FROM sqlite_schema WHERE type = 'trigger'").fetchall():
                 conn.execute(f"DROP TRIGGER {name}")
             conn.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
-        yield Told(file, story, now, lambda folder: Path(shutil.copy(file, folder)))
+        yield SampleLedger(file, seqs, now, lambda folder: Path(shutil.copy(file, folder)))
         return
     schemas = request.getfixturevalue("schemas")
     schema, give_back = schemas.lend(START)
-    where = schemas.url(schema)
-    story, now = written(where)
+    location = schemas.url(schema)
+    seqs, now = write_sample_ledger(location)
     rows = schemas.rows_of(schema).encode()
     options = f"-c search_path={schema} -c session_replication_role=replica"
-    with psycopg.connect(where.partition("?")[0], autocommit=True, options=options) as pg:
+    with psycopg.connect(location.partition("?")[0], autocommit=True, options=options) as pg:
         for table, name in pg.execute(
             "SELECT conrelid::regclass::text, conname FROM pg_constraint WHERE contype = 'c'"
             f" AND connamespace = '{schema}'::regnamespace"
         ).fetchall():
             pg.execute(f"ALTER TABLE {table} DROP CONSTRAINT {name}")
 
-        def again(folder: Path) -> str:
+        def restore_rows(folder: Path) -> str:
             pg.execute(rows)
-            return str(where)
+            return str(location)
 
-        yield Told(where, story, now, again, pg)
+        yield SampleLedger(location, seqs, now, restore_rows, pg)
     give_back()
 
 
-def written(where: Path | str) -> tuple[dict[str, int], int]:
+def write_sample_ledger(location: Path | str) -> tuple[dict[str, int], int]:
     """Tell the story to a new ledger; also when it ended."""
-    with opened(where) as desk:
-        story = tell(desk)
-        assert verify(desk.ledger, quick_check=True).problems == ()
-        assert set(story) == set(NAMES)
-        return story, desk.now
+    with opened(location) as harness:
+        seqs = create_sample_deliveries(harness)
+        assert verify(harness.ledger, quick_check=True).problems == ()
+        assert set(seqs) == set(NAMES)
+        return seqs, harness.now
 
 
 FAULTS: list[tuple[str, str]] = [
@@ -338,7 +338,7 @@ FAULTS: list[tuple[str, str]] = [
 ]  # fmt: skip
 
 
-OTHERWISE = {
+POSTGRES_FAULTS = {
     "DELETE FROM repeat WHERE number = 4": "DELETE FROM repeat WHERE repeat = (SELECT min(repeat) FROM repeat)",
     "INSERT INTO receiver_duplicate VALUES ('dst_nobody', 1)":
         "INSERT INTO receiver_duplicate (destination, session, count) VALUES ('dst_nobody', 1, 1)",
@@ -346,28 +346,31 @@ OTHERWISE = {
 """Faults that have another text on PostgreSQL."""
 
 
-def corrupt(told: Told, folder: Path, fault: str) -> Path | str:
+def corrupt(sample_ledger: SampleLedger, folder: Path, fault: str) -> Path | str:
     """The ledger with a fault that its triggers and checks would not have let in."""
-    where = told.copy(folder)
-    if told.session is None:
-        with contextlib.closing(sqlite3.connect(where, isolation_level=None)) as conn:
+    location = sample_ledger.copy(folder)
+    if sample_ledger.session is None:
+        with contextlib.closing(sqlite3.connect(location, isolation_level=None)) as conn:
             conn.execute("PRAGMA ignore_check_constraints = ON")
-            for statement in fault.format(**told.story).split(";"):
+            for statement in fault.format(**sample_ledger.story).split(";"):
                 assert conn.execute(statement).rowcount > 0, statement
-        return where
-    fault = OTHERWISE.get(fault, fault).replace("x'5b5d'", "'\\x5b5d'::bytea")
+        return location
+    fault = POSTGRES_FAULTS.get(fault, fault).replace("x'5b5d'", "'\\x5b5d'::bytea")
     fault = re.sub(r"zeroblob\((\d+)\)", r"decode(repeat('00', \1), 'hex')", fault)
-    for statement in fault.format(**told.story).split(";"):
-        assert told.session.execute(statement.encode()).rowcount > 0, statement
-    return where
+    for statement in fault.format(**sample_ledger.story).split(";"):
+        assert sample_ledger.session.execute(statement.encode()).rowcount > 0, statement
+    return location
 
 
-def examine(
-    told: Told, where: Path | str, check: Callable[[Any], IntegrityReport] = verify, now: int | None = None
+def run_verify(
+    sample_ledger: SampleLedger,
+    location: Path | str,
+    check: Callable[[Any], IntegrityReport] = verify,
+    now: int | None = None,
 ) -> IntegrityReport:
-    url = f"sqlite:///{where}" if isinstance(where, Path) else where
+    url = f"sqlite:///{location}" if isinstance(location, Path) else location
     # A file keeps ledger time by itself; a server is told.
-    clock = None if isinstance(where, Path) else lambda: told.now if now is None else now
+    clock = None if isinstance(location, Path) else lambda: sample_ledger.now if now is None else now
     ledger = open_ledger(url, "test", clock)
     try:
         return check(ledger)
@@ -377,51 +380,55 @@ def examine(
 
 @pytest.mark.promise("audit-chained", "verify-finds-damage", "receiver-duplicate", "postgres-verify")
 @pytest.mark.parametrize(("rule", "fault"), FAULTS, ids=[f"{n}-{rule}" for n, (rule, _) in enumerate(FAULTS)])
-def test_each_fault_is_reported_by_its_own_rule_and_no_other(told: Told, tmp_path: Path, rule: str, fault: str) -> None:
-    report = examine(told, corrupt(told, tmp_path, fault))
+def test_each_fault_is_reported_by_its_own_rule_and_no_other(
+    sample_ledger: SampleLedger, tmp_path: Path, rule: str, fault: str
+) -> None:
+    report = run_verify(sample_ledger, corrupt(sample_ledger, tmp_path, fault))
     assert rules(report) == {rule}, report.problems
     assert not report.ok
     assert report.total == len(report.problems)
 
 
 @pytest.mark.promise("verify-finds-damage")
-def test_every_rule_of_the_page_has_a_planted_fault() -> None:
-    assert page.__doc__ is not None
-    planted = {rule for rule, _ in FAULTS} | {"file"}
-    named = set(re.findall(r"\*(\w+)\*", page.__doc__))
-    table = page.__doc__.split("=\n")[2]
+def test_every_documented_rule_has_an_injected_fault() -> None:
+    assert verify_module.__doc__ is not None
+    injected = {rule for rule, _ in FAULTS} | {"file"}
+    documented = set(re.findall(r"\*(\w+)\*", verify_module.__doc__))
+    table = verify_module.__doc__.split("=\n")[2]
     for line in table.splitlines()[:-1]:
-        named.add(re.sub("^(``\\w+``,? *)+", "", line).split()[0])
-    assert planted == named
+        documented.add(re.sub("^(``\\w+``,? *)+", "", line).split()[0])
+    assert injected == documented
 
 
 @pytest.mark.promise("ledger-every-decision", "verify-folds")
-def test_every_column_that_changes_is_in_the_table_of_the_page(told: Told) -> None:
-    assert page.__doc__ is not None
-    if told.session is None:
-        with contextlib.closing(sqlite3.connect(told.place)) as conn:
+def test_every_mutable_state_column_is_documented(sample_ledger: SampleLedger) -> None:
+    assert verify_module.__doc__ is not None
+    if sample_ledger.session is None:
+        with contextlib.closing(sqlite3.connect(sample_ledger.place)) as conn:
             columns = {row[1] for row in conn.execute("PRAGMA table_info(delivery_state)")}
     else:
-        columns = {column.name for column in told.session.execute("TABLE delivery_state LIMIT 0").description or ()}
-    unnamed = {column for column in columns if f"``{column}``" not in page.__doc__}
+        columns = {
+            column.name for column in sample_ledger.session.execute("TABLE delivery_state LIMIT 0").description or ()
+        }
+    unnamed = {column for column in columns if f"``{column}``" not in verify_module.__doc__}
     assert unnamed == {"seq"}
 
 
 @pytest.mark.promise("verify-finds-damage")
-def test_a_missing_attempt_is_a_gap_in_numbers_and_fences(told: Told, tmp_path: Path) -> None:
-    damaged = corrupt(told, tmp_path, "DELETE FROM attempt WHERE seq = {spent} AND number = 2")
-    assert {"numbering", "fence", "attempt", "dead_letter"} <= rules(examine(told, damaged))
+def test_a_missing_attempt_is_a_gap_in_numbers_and_fences(sample_ledger: SampleLedger, tmp_path: Path) -> None:
+    damaged = corrupt(sample_ledger, tmp_path, "DELETE FROM attempt WHERE seq = {spent} AND number = 2")
+    assert {"numbering", "fence", "attempt", "dead_letter"} <= rules(run_verify(sample_ledger, damaged))
 
 
-def test_a_clock_below_what_is_stored_is_reported(told: Told, tmp_path: Path) -> None:
-    fault = "UPDATE clock SET now = 5" if told.session is None else "UPDATE ledger SET created_at = 5"
-    assert rules(examine(told, corrupt(told, tmp_path, fault), now=5)) == {"clock", "lease"}
+def test_a_clock_below_what_is_stored_is_reported(sample_ledger: SampleLedger, tmp_path: Path) -> None:
+    fault = "UPDATE clock SET now = 5" if sample_ledger.session is None else "UPDATE ledger SET created_at = 5"
+    assert rules(run_verify(sample_ledger, corrupt(sample_ledger, tmp_path, fault), now=5)) == {"clock", "lease"}
 
 
 @pytest.mark.promise("verify-finds-damage")
-@pytest.mark.parametrize("told", ["sqlite"], indirect=True)
-def test_a_damaged_page_is_reported_on_request(told: Told, tmp_path: Path) -> None:
-    path = told.copy(tmp_path)
+@pytest.mark.parametrize("sample_ledger", ["sqlite"], indirect=True)
+def test_a_damaged_page_is_reported_on_request(sample_ledger: SampleLedger, tmp_path: Path) -> None:
+    path = sample_ledger.copy(tmp_path)
     assert isinstance(path, Path)
     with contextlib.closing(sqlite3.connect(path)) as conn:
         (size,) = conn.execute("PRAGMA page_size").fetchone()
@@ -429,45 +436,52 @@ def test_a_damaged_page_is_reported_on_request(told: Told, tmp_path: Path) -> No
     with path.open("r+b") as file:
         file.seek((root - 1) * size)
         file.write(b"\xff" * 8)
-    assert examine(told, path).ok
-    assert rules(examine(told, path, lambda ledger: verify(ledger, quick_check=True))) == {"file"}
+    assert run_verify(sample_ledger, path).ok
+    assert rules(run_verify(sample_ledger, path, lambda ledger: verify(ledger, quick_check=True))) == {"file"}
 
 
 @pytest.mark.full_except("sqlite")
-def test_the_report_names_deliveries_and_is_bounded(desk: Desk) -> None:
-    for n in range(page.MAX_PROBLEMS + 30):
-        desk.enqueue(f"k{n}")
-    assert desk.change("UPDATE @delivery_state SET lane = 1") == page.MAX_PROBLEMS + 30
-    report = verify(desk.ledger, chunk=50)
-    assert report.total == report.checked == page.MAX_PROBLEMS + 30
-    assert len(report.problems) == page.MAX_PROBLEMS
-    shown = report.as_dict()["problems"][0]
-    assert shown["rule"] == "lane"
-    assert shown["delivery"].startswith("dlv_")
+def test_the_report_names_deliveries_and_is_bounded(harness: LedgerHarness) -> None:
+    for n in range(verify_module.MAX_PROBLEMS + 30):
+        harness.enqueue(f"k{n}")
+    assert harness.change("UPDATE @delivery_state SET lane = 1") == verify_module.MAX_PROBLEMS + 30
+    report = verify(harness.ledger, chunk=50)
+    assert report.total == report.checked == verify_module.MAX_PROBLEMS + 30
+    assert len(report.problems) == verify_module.MAX_PROBLEMS
+    problem = report.as_dict()["problems"][0]
+    assert problem["rule"] == "lane"
+    assert problem["delivery"].startswith("dlv_")
 
 
 @pytest.mark.promise("cli-progress", "postgres-verify")
 @pytest.mark.parametrize("chunk", [1, 3, 1000])
-def test_progress_rises_to_the_end_in_chunks(told: Told, tmp_path: Path, chunk: int) -> None:
-    damaged = corrupt(told, tmp_path, "UPDATE event SET fan_out = 2")
-    seen: list[tuple[int, int]] = []
-    report = examine(told, damaged, lambda ledger: verify(ledger, lambda *at: seen.append(at), chunk))
+def test_progress_rises_to_the_end_in_chunks(sample_ledger: SampleLedger, tmp_path: Path, chunk: int) -> None:
+    damaged = corrupt(sample_ledger, tmp_path, "UPDATE event SET fan_out = 2")
+    progress_calls: list[tuple[int, int]] = []
+    report = run_verify(
+        sample_ledger, damaged, lambda ledger: verify(ledger, lambda *at: progress_calls.append(at), chunk)
+    )
     assert (report.checked, report.total) == (len(NAMES), 1)
-    assert [done for done, _ in seen] == sorted({done for done, _ in seen})
-    assert seen[-1][0] == seen[-1][1] == max(told.story.values()) + 1
+    assert [completed for completed, _ in progress_calls] == sorted({completed for completed, _ in progress_calls})
+    assert progress_calls[-1][0] == progress_calls[-1][1] == max(sample_ledger.story.values()) + 1
     with pytest.raises(InvalidInput):
-        examine(told, damaged, lambda ledger: verify(ledger, chunk=0))
+        run_verify(sample_ledger, damaged, lambda ledger: verify(ledger, chunk=0))
 
 
 @pytest.mark.promise("postgres-verify")
-def test_large_payloads_are_read_a_few_at_a_time(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(page, "_PAYLOAD_BYTES", 100)
+def test_large_payloads_are_read_a_few_at_a_time(harness: LedgerHarness, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(verify_module, "_PAYLOAD_BYTES", 100)
     for n in range(5):
-        desk.enqueue(f"k{n}", b"x" * 60)
-        desk.publish(f"e{n}", ["dst_1"], body=b"y" * 300)
-    assert verify(desk.ledger).problems == ()
-    assert list(page._batches([(1, 60), (2, 30), (4, 60), (9, 500), (10, 1)])) == [(1, 2), (4, 4), (9, 9), (10, 10)]
-    assert list(page._batches([])) == []
+        harness.enqueue(f"k{n}", b"x" * 60)
+        harness.publish(f"e{n}", ["dst_1"], body=b"y" * 300)
+    assert verify(harness.ledger).problems == ()
+    assert list(verify_module._batches([(1, 60), (2, 30), (4, 60), (9, 500), (10, 1)])) == [
+        (1, 2),
+        (4, 4),
+        (9, 9),
+        (10, 10),
+    ]
+    assert list(verify_module._batches([])) == []
 
 
 # --- the audit chain ---------------------------------------------------------------------------------
@@ -481,11 +495,11 @@ def test_the_audit_digest_is_frozen() -> None:
 
 
 @pytest.mark.promise("audit-chained")
-def test_audit_rows_cannot_be_changed_and_names_must_be_printable(desk: Desk) -> None:
-    desk.ledger.transact_sync(lambda tx, now: append_audit(tx, now, "ada", "x.y", "t", None, "{}", "{}"))
+def test_audit_rows_cannot_be_changed_and_names_must_be_printable(harness: LedgerHarness) -> None:
+    harness.ledger.transact_sync(lambda tx, now: append_audit(tx, now, "ada", "x.y", "t", None, "{}", "{}"))
     for statement in ("UPDATE @audit SET actor = 'eve'", "DELETE FROM @audit"):
         with pytest.raises((LedgerCorrupt, psycopg.IntegrityError), match="audit is append-only"):
-            desk.change(statement)
+            harness.change(statement)
     for actor, action, target, reason in (
         ("", "x", "t", None),
         ("a", "x\n", "t", None),
@@ -493,29 +507,31 @@ def test_audit_rows_cannot_be_changed_and_names_must_be_printable(desk: Desk) ->
         ("a", "x", "t", "r" * 5000),
     ):
         with pytest.raises(InvalidInput):
-            desk.ledger.transact_sync(lambda tx, now, row=(actor, action, target, reason): append_audit(tx, now, *row))
-    assert verify(desk.ledger).ok
+            harness.ledger.transact_sync(
+                lambda tx, now, row=(actor, action, target, reason): append_audit(tx, now, *row)
+            )
+    assert verify(harness.ledger).ok
 
 
 @pytest.mark.promise("audit-chained")
-def test_audit_rows_that_are_appended_side_by_side_make_one_chain(desk: Desk) -> None:
-    failed: list[BaseException] = []
+def test_concurrently_appended_audit_rows_form_one_chain(harness: LedgerHarness) -> None:
+    errors: list[BaseException] = []
 
     def append(name: str) -> None:
         try:
             for n in range(15):
-                desk.ledger.transact_sync(lambda tx, now, n=n: append_audit(tx, now, name, "x.y", f"t{n}"))
+                harness.ledger.transact_sync(lambda tx, now, n=n: append_audit(tx, now, name, "x.y", f"t{n}"))
         except BaseException as exc:
-            failed.append(exc)
+            errors.append(exc)
 
     threads = [threading.Thread(target=append, args=(f"actor {n}",)) for n in range(4)]
     for thread in threads:
         thread.start()
     for thread in threads:
         thread.join(60)
-    assert not failed
-    assert desk.ask("SELECT count(*), min(audit), max(audit) FROM @audit") == [(60, 1, 60)]
-    assert verify(desk.ledger).problems == ()
+    assert not errors
+    assert harness.ask("SELECT count(*), min(audit), max(audit) FROM @audit") == [(60, 1, 60)]
+    assert verify(harness.ledger).problems == ()
 
 
 # --- the clock ---------------------------------------------------------------------------------------
@@ -523,104 +539,104 @@ def test_audit_rows_that_are_appended_side_by_side_make_one_chain(desk: Desk) ->
 
 @pytest.mark.promise("ledger-clock-repair")
 @only_sqlite
-def test_a_clock_that_ran_ahead_is_set_back_once_and_audited(desk: Desk) -> None:
-    desk.pass_time(9 * HOUR)
-    desk.enqueue("a")
-    ahead = desk.now
-    desk.now -= 9 * HOUR - SECOND
-    desk.enqueue("b")
-    assert desk.ledger.clock.skew_us > 8 * HOUR
-    done = repair_clock(desk.ledger, "ada", "the host's clock was wrong")
-    assert (done.repaired, done.after_at) == (True, desk.now)
-    assert done.before_at >= ahead
-    made = desk.enqueue("c")
-    assert desk.ledger.clock.skew_us == 0
-    assert desk.state(made.seq)["available_at"] == desk.now
-    again = repair_clock(desk.ledger, "ada")
-    assert not again.repaired
-    with contextlib.closing(sqlite3.connect(desk.path)) as conn:
+def test_a_clock_that_ran_ahead_is_set_back_once_and_audited(harness: LedgerHarness) -> None:
+    harness.pass_time(9 * HOUR)
+    harness.enqueue("a")
+    ahead = harness.now
+    harness.now -= 9 * HOUR - SECOND
+    harness.enqueue("b")
+    assert harness.ledger.clock.skew_us > 8 * HOUR
+    repair = repair_clock(harness.ledger, "ada", "the host's clock was wrong")
+    assert (repair.repaired, repair.after_at) == (True, harness.now)
+    assert repair.before_at >= ahead
+    job = harness.enqueue("c")
+    assert harness.ledger.clock.skew_us == 0
+    assert harness.state(job.seq)["available_at"] == harness.now
+    second_repair = repair_clock(harness.ledger, "ada")
+    assert not second_repair.repaired
+    with contextlib.closing(sqlite3.connect(harness.path)) as conn:
         rows = conn.execute("SELECT actor, action, reason, before, after FROM audit").fetchall()
-    expected = ("ada", "clock.repaired", "the host's clock was wrong", str(done.before_at), str(done.after_at))
+    expected = ("ada", "clock.repaired", "the host's clock was wrong", str(repair.before_at), str(repair.after_at))
     assert rows == [expected]
 
 
 @only_sqlite
 @pytest.mark.full
-def test_what_a_repaired_clock_explains_is_not_held_against_the_ledger(desk: Desk) -> None:
-    churn = Churn(desk, 7)
+def test_verify_accepts_history_after_a_clock_repair(harness: LedgerHarness) -> None:
+    churn = Churn(harness, 7)
     for _ in range(150):
         churn.step()
-    desk.pass_time(5 * HOUR)
+    harness.pass_time(5 * HOUR)
     for _ in range(150):
         churn.step()
-    desk.now -= 5 * HOUR
-    assert repair_clock(desk.ledger, "ada").repaired
-    assert verify(desk.ledger).problems == ()
+    harness.now -= 5 * HOUR
+    assert repair_clock(harness.ledger, "ada").repaired
+    assert verify(harness.ledger).problems == ()
     for step in range(300):
         churn.step()
-        assert step % 20 or verify(desk.ledger).problems == ()
-    assert verify(desk.ledger).problems == ()
+        assert step % 20 or verify(harness.ledger).problems == ()
+    assert verify(harness.ledger).problems == ()
 
 
 @pytest.mark.promise("ledger-clock-repair")
 @only_sqlite
-def test_after_a_repair_jobs_take_their_turns_and_lost_workers_are_seen_as_lost(desk: Desk) -> None:
-    desk.pass_time(9 * HOUR)
-    desk.register("lost")
-    assert take_turn(desk.ledger, "retention", 3600)
-    desk.now -= 9 * HOUR
-    assert repair_clock(desk.ledger, "ada").repaired
-    desk.pass_time(HOUR)
-    assert take_turn(desk.ledger, "retention", 3600)
-    assert desk.ask("SELECT name FROM worker WHERE seen_at >= ?", desk.now - MINUTE) == []
+def test_periodic_jobs_and_worker_liveness_recover_after_a_clock_repair(harness: LedgerHarness) -> None:
+    harness.pass_time(9 * HOUR)
+    harness.register("lost")
+    assert take_turn(harness.ledger, "retention", 3600)
+    harness.now -= 9 * HOUR
+    assert repair_clock(harness.ledger, "ada").repaired
+    harness.pass_time(HOUR)
+    assert take_turn(harness.ledger, "retention", 3600)
+    assert harness.ask("SELECT name FROM worker WHERE seen_at >= ?", harness.now - MINUTE) == []
 
 
 @pytest.mark.promise("ledger-clock-repair")
 @only_sqlite
-def test_after_a_repair_neither_gates_nor_releases_wait_for_the_wrong_time(desk: Desk) -> None:
-    bury(desk, "dead", "dead too")
-    desk.pass_time(9 * HOUR)
-    plan = released(desk, pacing=Pacing(rate=Rate(1, MINUTE), canary=0))
-    desk.attempt(OK)
+def test_limits_and_replays_do_not_wait_for_stale_times_after_a_clock_repair(harness: LedgerHarness) -> None:
+    create_dead_letters(harness, "dead", "dead too")
+    harness.pass_time(9 * HOUR)
+    plan = start_replay(harness, pacing=Pacing(rate=Rate(1, MINUTE), canary=0))
+    harness.attempt(OK)
     limited, blocked, failing = (Gate(GateKind.DESTINATION, name) for name in ("limited", "blocked", "failing"))
-    Limits(desk.ledger).set(limited, rate="1/min")
-    desk.enqueue("the only token", destination=limited.name)
-    desk.attempt(OK)
-    desk.ledger.transact_sync(lambda tx, now: gates.block(tx, now, blocked, now + HOUR, "http_429"))
-    desk.ledger.transact_sync(lambda tx, now: tx.rows(sql("breaker_set"), (failing.name, 1, now, now + HOUR, 1)))
-    desk.now -= 9 * HOUR
-    assert repair_clock(desk.ledger, "ada").repaired
-    assert stepped(desk, plan).released == 2
+    Limits(harness.ledger).set(limited, rate="1/min")
+    harness.enqueue("the only token", destination=limited.name)
+    harness.attempt(OK)
+    harness.ledger.transact_sync(lambda tx, now: gates.block(tx, now, blocked, now + HOUR, "http_429"))
+    harness.ledger.transact_sync(lambda tx, now: tx.rows(sql("breaker_set"), (failing.name, 1, now, now + HOUR, 1)))
+    harness.now -= 9 * HOUR
+    assert repair_clock(harness.ledger, "ada").repaired
+    assert step_replay(harness, plan).released == 2
     for gate in (limited, blocked, failing):
-        desk.enqueue(gate.name, destination=gate.name)
-    assert {lease.destination for lease in desk.reserve(10)} == {"job", "limited", "blocked", "failing"}
+        harness.enqueue(gate.name, destination=gate.name)
+    assert {lease.destination for lease in harness.reserve(10)} == {"job", "limited", "blocked", "failing"}
 
 
 @pytest.mark.promise("ledger-clock-repair")
 @only_sqlite
-def test_the_clock_is_not_repaired_under_a_running_worker(desk: Desk) -> None:
-    gone = subprocess.Popen([sys.executable, "-c", ""])
-    gone.wait(30)
-    desk.pass_time(HOUR)
-    for name, pid in (("gone", gone.pid), ("running", os.getppid())):
-        desk.register(name, pid=pid)
-    with contextlib.closing(sqlite3.connect(desk.path)) as conn:
+def test_the_clock_is_not_repaired_under_a_running_worker(harness: LedgerHarness) -> None:
+    exited_process = subprocess.Popen([sys.executable, "-c", ""])
+    exited_process.wait(30)
+    harness.pass_time(HOUR)
+    for name, pid in (("gone", exited_process.pid), ("running", os.getppid())):
+        harness.register(name, pid=pid)
+    with contextlib.closing(sqlite3.connect(harness.path)) as conn:
         conn.execute("UPDATE worker SET host = ? WHERE name = 'gone'", (socket.gethostname(),))
         conn.commit()
-    desk.now -= HOUR
-    assert repair_clock(desk.ledger, "ada").repaired, "a worker that died needs no stopping"
-    desk.pass_time(HOUR)
-    desk.enqueue("a")
-    desk.change("UPDATE worker SET host = ?, seen_at = ? WHERE name = 'running'", socket.gethostname(), desk.now)
-    desk.now -= HOUR
+    harness.now -= HOUR
+    assert repair_clock(harness.ledger, "ada").repaired, "a worker that died needs no stopping"
+    harness.pass_time(HOUR)
+    harness.enqueue("a")
+    harness.change("UPDATE worker SET host = ?, seen_at = ? WHERE name = 'running'", socket.gethostname(), harness.now)
+    harness.now -= HOUR
     with pytest.raises(Conflict, match="still running"):
-        repair_clock(desk.ledger, "ada")
-    assert desk.ledger.clock.estimate() >= desk.now + HOUR, "refused: nothing was changed"
-    assert repair_clock(desk.ledger, "ada", force=True).after_at == desk.now
+        repair_clock(harness.ledger, "ada")
+    assert harness.ledger.clock.estimate() >= harness.now + HOUR, "refused: nothing was changed"
+    assert repair_clock(harness.ledger, "ada", force=True).after_at == harness.now
 
 
 @pytest.mark.promise("postgres-clock")
 @only_postgres
-def test_a_servers_clock_is_not_ours_to_set(desk: Desk) -> None:
+def test_repair_clock_is_refused_on_postgresql(harness: LedgerHarness) -> None:
     with pytest.raises(InvalidInput, match="the database server's clock"):
-        repair_clock(desk.ledger, "ada")
+        repair_clock(harness.ledger, "ada")

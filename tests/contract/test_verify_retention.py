@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.contract.reads_support import LEDGERS, OK, REFUSED, SEEN, Desk, opened, place
+from tests.contract.reads_support import LEDGERS, OK, REFUSED, SEEN, LedgerHarness, ledger_location, opened
 
 from redrive.domain.units import DAY
 from redrive.ledger.integrity.verify import IntegrityReport, verify
@@ -17,129 +17,129 @@ TABLES = ("delivery", "delivery_state", "attempt", "generation", "transition", "
 
 
 @pytest.fixture(params=LEDGERS)
-def desk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Desk]:
-    with opened(place(request, tmp_path)) as made:
-        yield made
+def harness(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerHarness]:
+    with opened(ledger_location(request, tmp_path)) as ledger_harness:
+        yield ledger_harness
 
 
-def purging(desk: Desk, *statements: tuple[str, *tuple[object, ...]]) -> None:
+def run_unguarded(harness: LedgerHarness, *statements: tuple[str, *tuple[object, ...]]) -> None:
     """One transaction that may delete what nothing else may."""
 
     def operation(tx: Tx, now: int) -> None:
-        if desk.dialect == "sqlite":
+        if harness.dialect == "sqlite":
             for (name,) in tx.rows("SELECT name FROM sqlite_schema WHERE type = 'trigger'"):
                 tx.run(f"DROP TRIGGER {name}")
         else:
             tx.rows("SELECT set_config('session_replication_role', 'replica', true)")
         for text, *values in statements:
-            assert tx.run(desk.text(text), values) >= 0
+            assert tx.run(harness.text(text), values) >= 0
 
-    desk.ledger.transact_sync(operation)
+    harness.ledger.transact_sync(operation)
 
 
-def purge(desk: Desk, seq: int, *, but: str = "") -> None:
+def purge(harness: LedgerHarness, seq: int, *, but: str = "") -> None:
     """Take a whole delivery, but for one table's rows."""
-    purging(
-        desk,
+    run_unguarded(
+        harness,
         *((f"DELETE FROM @{table} WHERE seq = ?", seq) for table in TABLES if table != but),
-        ("UPDATE @identity SET purged_at = ? WHERE seq = ?", desk.now, seq),
+        ("UPDATE @identity SET purged_at = ? WHERE seq = ?", harness.now, seq),
     )
 
 
-def empty(desk: Desk) -> None:
-    purging(desk, ("UPDATE @event SET payload = ?, purged_at = ?", b"", desk.now))
+def purge_event_payloads(harness: LedgerHarness) -> None:
+    run_unguarded(harness, ("UPDATE @event SET payload = ?, purged_at = ?", b"", harness.now))
 
 
-def found(report: IntegrityReport) -> list[tuple[str, str]]:
+def problems_of(report: IntegrityReport) -> list[tuple[str, str]]:
     return [(problem.rule, problem.message) for problem in report.problems]
 
 
 @pytest.mark.promise("retention-verified")
-def test_of_what_retention_took_the_identity_is_enough(desk: Desk) -> None:
-    gone, known, stays = (desk.enqueue(key).seq for key in ("gone", "known", "stays"))
-    desk.kill([OK], gone)
-    desk.kill([SEEN], known)
-    desk.kill([REFUSED], stays)
-    desk.enqueue("gone")
-    desk.pass_time(DAY)
-    assert verify(desk.ledger).checked == 3
-    purge(desk, gone)
-    purge(desk, known)
-    report = verify(desk.ledger)
-    assert (found(report), report.checked) == ([], 1), "the count of receiver duplicates outlives its attempts"
+def test_verify_accepts_a_purged_delivery_with_only_its_identity(harness: LedgerHarness) -> None:
+    purged, receiver_duplicate, retained_seq = (harness.enqueue(key).seq for key in ("gone", "known", "stays"))
+    harness.kill([OK], purged)
+    harness.kill([SEEN], receiver_duplicate)
+    harness.kill([REFUSED], retained_seq)
+    harness.enqueue("gone")
+    harness.pass_time(DAY)
+    assert verify(harness.ledger).checked == 3
+    purge(harness, purged)
+    purge(harness, receiver_duplicate)
+    report = verify(harness.ledger)
+    assert (problems_of(report), report.checked) == ([], 1), "the count of receiver duplicates outlives its attempts"
 
 
 @pytest.mark.promise("retention-verified")
-@pytest.mark.parametrize("left", [table for table in TABLES if table != "generation"])
-def test_nothing_else_of_it_may_be_left(desk: Desk, left: str) -> None:
-    seq = desk.enqueue("a").seq
-    desk.cancel(seq)
-    desk.enqueue("a")
-    if left == "attempt":
-        seq = desk.enqueue("b").seq
-        desk.kill([OK], seq)
-    desk.pass_time(DAY)
-    purge(desk, seq, but=left)
-    ((rule, message),) = found(verify(desk.ledger, chunk=1))
-    assert (rule, left.removesuffix("_count") in message) == ("identity", True)
+@pytest.mark.parametrize("leftover_table", [table for table in TABLES if table != "generation"])
+def test_verify_reports_leftover_rows_of_a_purged_delivery(harness: LedgerHarness, leftover_table: str) -> None:
+    seq = harness.enqueue("a").seq
+    harness.cancel(seq)
+    harness.enqueue("a")
+    if leftover_table == "attempt":
+        seq = harness.enqueue("b").seq
+        harness.kill([OK], seq)
+    harness.pass_time(DAY)
+    purge(harness, seq, but=leftover_table)
+    ((rule, message),) = problems_of(verify(harness.ledger, chunk=1))
+    assert (rule, leftover_table.removesuffix("_count") in message) == ("identity", True)
 
 
 @pytest.mark.promise("retention-verified")
-def test_a_delivery_that_is_whole_was_not_taken(desk: Desk) -> None:
-    seq = desk.enqueue("a").seq
-    desk.kill([OK], seq)
-    purging(desk, ("UPDATE @identity SET purged_at = ? WHERE seq = ?", desk.now, seq))
-    ((rule, message),) = found(verify(desk.ledger))
+def test_verify_reports_a_tombstone_whose_delivery_still_exists(harness: LedgerHarness) -> None:
+    seq = harness.enqueue("a").seq
+    harness.kill([OK], seq)
+    run_unguarded(harness, ("UPDATE @identity SET purged_at = ? WHERE seq = ?", harness.now, seq))
+    ((rule, message),) = problems_of(verify(harness.ledger))
     assert (rule, "still exists" in message) == ("identity", True)
 
 
 @pytest.mark.promise("retention-verified")
-def test_an_identity_without_a_delivery_was_taken_or_is_a_finding(desk: Desk) -> None:
+def test_verify_reports_an_unpurged_identity_without_a_delivery(harness: LedgerHarness) -> None:
     for n in range(5):
-        desk.enqueue(f"k{n}")
-    seqs = [row[0] for row in desk.ask("SELECT seq FROM @identity ORDER BY seq")]
+        harness.enqueue(f"k{n}")
+    seqs = [row[0] for row in harness.ask("SELECT seq FROM @identity ORDER BY seq")]
     for table in ("delivery", "delivery_state"):
-        purging(desk, (f"DELETE FROM @{table} WHERE seq IN (?, ?)", seqs[0], seqs[4]))
-    report = verify(desk.ledger, chunk=2)
-    assert [rule for rule, _ in found(report)] == ["identity"] * 2
-    named = {int(message.split()[1]) for _, message in found(report)}
-    assert named == {seqs[0], seqs[4]}
+        run_unguarded(harness, (f"DELETE FROM @{table} WHERE seq IN (?, ?)", seqs[0], seqs[4]))
+    report = verify(harness.ledger, chunk=2)
+    assert [rule for rule, _ in problems_of(report)] == ["identity"] * 2
+    reported_seqs = {int(message.split()[1]) for _, message in problems_of(report)}
+    assert reported_seqs == {seqs[0], seqs[4]}
     assert all(problem.delivery is not None for problem in report.problems)
 
 
 @pytest.mark.promise("retention-verified")
-def test_an_event_is_kept_without_its_payload_and_its_deliveries(desk: Desk) -> None:
-    one, other = desk.publish("e1", ["dst_1", "dst_2"])
-    desk.attempt(OK)
-    desk.attempt(OK)
-    desk.pass_time(DAY)
-    purge(desk, one)
-    assert found(verify(desk.ledger)) == [], "the other one still needs the payload"
-    purge(desk, other)
-    empty(desk)
-    assert found(verify(desk.ledger)) == []
+def test_an_event_is_kept_without_its_payload_and_its_deliveries(harness: LedgerHarness) -> None:
+    first, second = harness.publish("e1", ["dst_1", "dst_2"])
+    harness.attempt(OK)
+    harness.attempt(OK)
+    harness.pass_time(DAY)
+    purge(harness, first)
+    assert problems_of(verify(harness.ledger)) == [], "the other one still needs the payload"
+    purge(harness, second)
+    purge_event_payloads(harness)
+    assert problems_of(verify(harness.ledger)) == []
 
 
 @pytest.mark.promise("retention-verified")
-def test_no_payload_is_taken_under_a_delivery(desk: Desk) -> None:
-    desk.publish("e1", ["dst_1"])
-    empty(desk)
-    ((rule, message),) = found(verify(desk.ledger))
+def test_verify_reports_a_purged_payload_with_a_remaining_delivery(harness: LedgerHarness) -> None:
+    harness.publish("e1", ["dst_1"])
+    purge_event_payloads(harness)
+    ((rule, message),) = problems_of(verify(harness.ledger))
     assert (rule, "0 bytes and 1 deliveries" in message) == ("event", True)
 
 
 @pytest.mark.promise("retention-verified")
-def test_fewer_deliveries_than_the_fan_out_need_a_tombstone_and_more_are_never_right(desk: Desk) -> None:
-    one, other = desk.publish("e1", ["dst_1", "dst_2"])
+def test_verify_checks_the_delivery_count_against_the_fan_out(harness: LedgerHarness) -> None:
+    first, second = harness.publish("e1", ["dst_1", "dst_2"])
     for table in ("delivery", "delivery_state", "identity"):
-        purging(desk, (f"DELETE FROM @{table} WHERE seq = ?", one))
-    ((rule, message),) = found(verify(desk.ledger))
+        run_unguarded(harness, (f"DELETE FROM @{table} WHERE seq = ?", first))
+    ((rule, message),) = problems_of(verify(harness.ledger))
     assert (rule, "2 destinations but has 1" in message) == ("event", True)
-    purge(desk, other)
-    assert found(verify(desk.ledger)) == []
-    desk.publish("e2", ["dst_3"])
+    purge(harness, second)
+    assert problems_of(verify(harness.ledger)) == []
+    harness.publish("e2", ["dst_3"])
     columns = ", ".join(DeliveryRecord._fields[1:7] + DeliveryRecord._fields[8:16]) + ", key"
-    hashed = ("payload_hash",) if desk.dialect != "sqlite" else ()
+    hashed = ("payload_hash",) if harness.dialect != "sqlite" else ()
     columns = ", ".join((columns, *hashed))
-    purging(desk, (f"INSERT INTO @delivery (seq, {columns}) SELECT 77, {columns} FROM @delivery",))
-    assert any("1 destinations but has 2" in message for _, message in found(verify(desk.ledger)))
+    run_unguarded(harness, (f"INSERT INTO @delivery (seq, {columns}) SELECT 77, {columns} FROM @delivery",))
+    assert any("1 destinations but has 2" in message for _, message in problems_of(verify(harness.ledger)))

@@ -17,6 +17,6 @@ def mechanism(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture
 def fleet(url: str, mechanism: str) -> Iterator[Fleet]:
-    made = Fleet(url, mechanism)
-    with made.producer:
-        yield made
+    new_fleet = Fleet(url, mechanism)
+    with new_fleet.producer:
+        yield new_fleet

@@ -118,10 +118,10 @@ class Fleet:
 
         before = rows(self.producer, "SELECT count(*) FROM @worker")
         with app, ThreadPoolExecutor(1) as thread:
-            done = thread.submit(asyncio.run, main())
+            worker_future = thread.submit(asyncio.run, main())
             try:
-                until(lambda: done.done() or rows(self.producer, "SELECT count(*) FROM @worker") > before)
+                until(lambda: worker_future.done() or rows(self.producer, "SELECT count(*) FROM @worker") > before)
                 yield stopper.result()
             finally:
                 stopper.result()()
-                done.result()
+                worker_future.result()

@@ -21,7 +21,7 @@ def test_budgets_delays_limits_and_pauses_hold(fleet: Fleet) -> None:
     app.limits.set(Gate(GateKind.DESTINATION, "slow"), rate="10/s", burst=1)
     app.operations.pausing.pause(paused, reason="test")
     with fleet.running(), fleet.running():
-        began = time.time()
+        started_at = time.time()
         fleet.enqueue("paused", tenant="paused")
         fleet.enqueue("delayed", delay=0.5)
         fleet.enqueue("failing")
@@ -33,8 +33,8 @@ def test_budgets_delays_limits_and_pauses_hold(fleet: Fleet) -> None:
         app.operations.pausing.resume(paused, reason="test")
         until(lambda: fleet.started("paused"))
         fleet.finish()
-    assert fleet.started("delayed")[0].at >= began + 0.5
-    assert fleet.started("throttled")[-1].at >= began + 0.4
+    assert fleet.started("delayed")[0].at >= started_at + 0.5
+    assert fleet.started("throttled")[-1].at >= started_at + 0.4
     assert [len(fleet.started(name)) for name in ("plain", "blocking", "failing")] == [10, 5, 3]
     assert rows(app, "SELECT count(*) FROM @dead_letter") == [(1,)]
 
@@ -55,7 +55,7 @@ def test_a_burst_serves_tenants_fairly_and_reports_the_next_due_time(fleet: Flee
     fleet.enqueue("small", tenant="small")
     fleet.enqueue("later", delay="1h")
     with fleet.app() as app:
-        rest = asyncio.run(app.work(burst=True))
+        burst_result = asyncio.run(app.work(burst=True))
     assert len(fleet.attempts) == 31
     assert "small" in [attempt.name for attempt in fleet.attempts[:10]]
-    assert 3400e6 < rest.next_due_us <= 3600e6
+    assert 3400e6 < burst_result.next_due_us <= 3600e6

@@ -60,21 +60,21 @@ def test_check_reaches_the_queue(mechanism: str) -> None:
 @pytest.mark.parametrize("kind", ["redis", "rabbitmq"])
 @pytest.mark.full_except("rabbitmq")
 def test_check_reports_problems_without_the_password(kind: str, request: pytest.FixtureRequest) -> None:
-    scheme, _, rest = request.getfixturevalue(f"{kind}_url").partition("://")
-    refused = f"{scheme}://nobody:hunter2@{rest.rpartition('@')[2]}"
+    scheme, _, address = request.getfixturevalue(f"{kind}_url").partition("://")
+    refused = f"{scheme}://nobody:hunter2@{address.rpartition('@')[2]}"
     unreachable = f"{scheme}://nobody:hunter2@127.0.0.1:{free_port()}"
-    found = [finding(url) for url in (refused, unreachable, f"{refused}?pasword=hunter2")]
-    assert [one["state"] for one in found] == ["warning", "warning", "failed"]
-    assert "hunter2" not in str(found) + ok("config", "--mechanism", refused).out
+    findings = [finding(url) for url in (refused, unreachable, f"{refused}?pasword=hunter2")]
+    assert [check["state"] for check in findings] == ["warning", "warning", "failed"]
+    assert "hunter2" not in str(findings) + ok("config", "--mechanism", refused).out
 
 
 @pytest.mark.usefixtures("ledger")
 def test_a_missing_client_names_its_extra(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "pika", None)
     monkeypatch.delitem(sys.modules, "redrive.queues.rabbitmq", raising=False)
-    found = finding(f"amqp://127.0.0.1:{free_port()}")
-    assert found["state"] == "failed"
-    assert "redrive[rabbitmq]" in found["advice"]
+    check = finding(f"amqp://127.0.0.1:{free_port()}")
+    assert check["state"] == "failed"
+    assert "redrive[rabbitmq]" in check["advice"]
 
 
 @pytest.mark.usefixtures("ledger")

@@ -15,7 +15,18 @@ from xml.etree import ElementTree as ET
 
 import pytest
 from tests.acceptance import cli_rig
-from tests.acceptance.cli_rig import LOCAL, Ran, alive, children, command, environment, finished, ok, run, until
+from tests.acceptance.cli_rig import (
+    LOCAL,
+    CliResult,
+    alive,
+    children,
+    command,
+    environment,
+    ok,
+    run,
+    until,
+    wait_for_exit,
+)
 from tests.compatibility.record import ROOT, extract
 from tests.mechanisms.rig import new_queue, on_queue, rows
 
@@ -39,9 +50,9 @@ def app(url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[R
     """An empty ledger, configured in the working directory."""
     monkeypatch.chdir(tmp_path)
     configure(f'ledger = "{url}"\n')
-    with Redrive(url) as made:
-        made.init()
-        yield made
+    with Redrive(url) as new_app:
+        new_app.init()
+        yield new_app
 
 
 @pytest.fixture
@@ -59,7 +70,7 @@ def configure(text: str) -> None:
 
 
 @contextlib.contextmanager
-def started(*arguments: str, **variables: str) -> Iterator[subprocess.Popen[str]]:
+def start_cli(*arguments: str, **variables: str) -> Iterator[subprocess.Popen[str]]:
     pipes: dict[str, Any] = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with subprocess.Popen(command(*arguments), env=environment(**variables), text=True, **pipes) as process:
         try:
@@ -68,34 +79,38 @@ def started(*arguments: str, **variables: str) -> Iterator[subprocess.Popen[str]
             process.kill()
 
 
-def rehearse(*arguments: str, **variables: str) -> Ran:
-    with started("rehearse", "-o", "json", *arguments, **variables) as process:
-        return finished(process, TIMEOUT_S)
+def rehearse(*arguments: str, **variables: str) -> CliResult:
+    with start_cli("rehearse", "-o", "json", *arguments, **variables) as process:
+        return wait_for_exit(process, TIMEOUT_S)
 
 
-def planted(code: str) -> dict[str, str]:
+def plant_fault(code: str) -> dict[str, str]:
     """Return the variables that make a rehearsal and its workers run ``code`` at startup."""
     Path("sitecustomize.py").write_text(code)
     return {"PYTHONPATH": os.pathsep.join((str(Path.cwd()), environment()["PYTHONPATH"]))}
 
 
-def named(ran: Ran, status: str) -> list[str]:
-    return [check["name"] for check in ran.json["checks"] if check["status"] == status]
+def checks_with_status(result: CliResult, status: str) -> list[str]:
+    return [check["name"] for check in result.json["checks"] if check["status"] == status]
 
 
-def assert_passed(ran: Ran) -> None:
-    assert ran.code == 0, ran.out + ran.err
-    assert len(named(ran, "passed")) == CHECKS, ran.out
-    assert all(check["evidence"] for check in ran.json["checks"])
+def assert_passed(result: CliResult) -> None:
+    assert result.code == 0, result.out + result.err
+    assert len(checks_with_status(result, "passed")) == CHECKS, result.out
+    assert all(check["evidence"] for check in result.json["checks"])
 
 
 def assert_clean(app: Redrive) -> None:
-    deliveries = [one for one in app.operations.search(limit=1000).items if one.tenant in TENANTS]
-    assert not [one for one in deliveries if one.disposition in ("waiting", "leased")]
-    assert not [one for one in app.operations.dead_letters().items if one.tenant in TENANTS]
+    deliveries = [delivery for delivery in app.operations.search(limit=1000).items if delivery.tenant in TENANTS]
+    assert not [delivery for delivery in deliveries if delivery.disposition in ("waiting", "leased")]
+    assert not [dead_letter for dead_letter in app.operations.dead_letters().items if dead_letter.tenant in TENANTS]
     assert all(plan.state.over and not plan.progress.under_way for plan in app.plans.list())
     assert not [worker for worker in app.operations.workers() if worker.routes == ROUTES]
-    assert not [one for one in app.destinations.list() if one.tenant in TENANTS and "127.0.0.1" in one.settings.url]
+    assert not [
+        destination
+        for destination in app.destinations.list()
+        if destination.tenant in TENANTS and "127.0.0.1" in destination.settings.url
+    ]
     assert app.operations.verify().ok
     ok("audit", "verify")
 
@@ -115,14 +130,14 @@ def test_passes_beside_real_work(app: Redrive, crm: cli_rig.Receiver) -> None:
     configure(STRICT)
     crm.answers["/"] = 400
     (rejected,) = app.publish("order.paid", {}, event_id="rejected").deliveries
-    with started("worker"):
+    with start_cli("worker"):
         until(lambda: app.operations.dead_letters().items)
         crm.answers.clear()
-        with started("rehearse", "-o", "json", "--junit", "report.xml") as process:
+        with start_cli("rehearse", "-o", "json", "--junit", "report.xml") as process:
             until(lambda: app.plans.list() or process.poll() is not None, TIMEOUT_S)
             for number in range(20):
                 app.publish("order.paid", {}, event_id=number)
-            assert_passed(finished(process, TIMEOUT_S))
+            assert_passed(wait_for_exit(process, TIMEOUT_S))
         until(lambda: len(crm.seen) == 21)
     assert_separate_workers(app)
     assert_clean(app)
@@ -146,7 +161,9 @@ def test_passes_on_every_setup_and_leaves_waiting_work_alone(
     app.enqueue("job", {}, key="expired", policy=Policy(max_age="1s"), allow_unknown=True)
     before = app.operations.search().items
     assert_passed(rehearse())
-    assert [one for one in app.operations.search(limit=1000).items if one.tenant not in TENANTS] == before
+    assert [
+        delivery for delivery in app.operations.search(limit=1000).items if delivery.tenant not in TENANTS
+    ] == before
     assert not crm.seen
     assert mechanism == "database" or on_queue(mechanism, lambda broker: broker.depth()) == 3
     assert_clean(app)
@@ -156,9 +173,9 @@ def test_passes_on_every_setup_and_leaves_waiting_work_alone(
 @pytest.mark.parametrize("url", ["postgres"], indirect=True)
 def test_passes_beside_a_worker_of_an_earlier_release(app: Redrive, crm: cli_rig.Receiver, tmp_path: Path) -> None:
     releases = tomllib.loads((ROOT / "releases.toml").read_text())["release"]
-    extract(next(one["commit"] for one in releases if one["version"] == "0.4.0"), tmp_path / "earlier")
+    extract(next(release["commit"] for release in releases if release["version"] == "0.4.0"), tmp_path / "earlier")
     app.publish("order.paid", {}, event_id="real")
-    with started("worker", PYTHONPATH=str(tmp_path / "earlier" / "src")):
+    with start_cli("worker", PYTHONPATH=str(tmp_path / "earlier" / "src")):
         until(lambda: crm.seen)
         assert_passed(rehearse())
         assert [worker.version for worker in app.operations.workers()] == ["0.4.0"]
@@ -175,8 +192,8 @@ def test_missing_sqs_queue_and_exhausted_metric_labels_are_inconclusive(app: Red
     for number in range(PLACES):
         app.enqueue("job", {}, key=number, destination=f"service-{number}")
     asyncio.run(app.work(until_idle=True))
-    ran = rehearse("--mechanism", new_queue("sqs", sqs_url))
-    assert (ran.code, named(ran, "inconclusive")) == (0, ["mechanism", "metrics"]), ran.out
+    result = rehearse("--mechanism", new_queue("sqs", sqs_url))
+    assert (result.code, checks_with_status(result, "inconclusive")) == (0, ["mechanism", "metrics"]), result.out
 
 
 FAULTS = {
@@ -228,8 +245,8 @@ WebhookHandler.execute = leak
 @SQLITE_ONLY
 @pytest.mark.parametrize("check", FAULTS)
 def test_planted_fault_fails_only_its_own_check(app: Redrive, check: str) -> None:
-    ran = rehearse("--junit", "report.xml", **planted(FAULTS[check]))
-    assert (ran.code, named(ran, "failed")) == (1, [check]), ran.out
+    result = rehearse("--junit", "report.xml", **plant_fault(FAULTS[check]))
+    assert (result.code, checks_with_status(result, "failed")) == (1, [check]), result.out
     assert [case.get("name") for case in ET.parse("report.xml").findall(".//failure/..")] == [check]
     assert_clean(app)
 
@@ -244,11 +261,11 @@ def test_planted_fault_fails_only_its_own_check(app: Redrive, check: str) -> Non
     ids=["retrying", "replaying"],
 )
 def test_signal_cleans_up(app: Redrive, number: int, moment: str) -> None:
-    with started("rehearse") as process:
+    with start_cli("rehearse") as process:
         until(lambda: rows(app, moment), TIMEOUT_S)
         workers = children(process.pid)
         process.send_signal(number)
-        assert finished(process, TIMEOUT_S).code == 130
+        assert wait_for_exit(process, TIMEOUT_S).code == 130
     assert [alive(pid) for pid in workers] == [False, False]
     assert_clean(app)
 
@@ -260,7 +277,7 @@ import pathlib, time
 from redrive.recovery.releases import Releases
 Releases.halt = lambda *arguments, **options: (pathlib.Path("stalled").touch(), time.sleep(400))
 """
-    with started("rehearse", **planted(stall)):
+    with start_cli("rehearse", **plant_fault(stall)):
         until(Path("stalled").exists, TIMEOUT_S)
         idle, busy = sorted(app.operations.workers(), key=lambda worker: worker.leases)
         os.kill(busy.pid, signal.SIGKILL)
@@ -284,8 +301,8 @@ def test_second_rehearsal_is_refused(app: Redrive) -> None:
 @SQLITE_ONLY
 def test_pause_fails_the_rehearsal_before_it_publishes(app: Redrive) -> None:
     ok("pause", "--all", "--reason", "incident")
-    ran = run("rehearse", "-o", "json")
-    assert (ran.code, named(ran, "failed")) == (1, ["delivery"])
+    result = run("rehearse", "-o", "json")
+    assert (result.code, checks_with_status(result, "failed")) == (1, ["delivery"])
     assert not app.operations.search().items
     assert_clean(app)
 
@@ -318,9 +335,9 @@ def test_destination_gets_the_same_event_twice(
         return {"Webhook-Duplicate": is_duplicate}
 
     crm.act = respond
-    ran = run("rehearse", "--destination", "crm", "--yes", "-o", "json")
-    assert [check["status"] for check in ran.json["checks"]] == statuses
-    assert ran.code == int("failed" in statuses)
+    result = run("rehearse", "--destination", "crm", "--yes", "-o", "json")
+    assert [check["status"] for check in result.json["checks"]] == statuses
+    assert result.code == int("failed" in statuses)
     assert [headers["redrive-event-type"] for _, headers, _ in crm.seen] == ["redrive.test"] * len(responses)
     assert len({(headers["webhook-id"], body) for _, headers, body in crm.seen}) == 1
     assert len({headers["redrive-attempt-id"] for _, headers, _ in crm.seen}) == len(responses)

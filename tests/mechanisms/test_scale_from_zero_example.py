@@ -9,7 +9,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from tests.acceptance.cli_rig import call, finished, spawn, until
+from tests.acceptance.cli_rig import call, spawn, until, wait_for_exit
 from tests.mechanisms.rig import new_queue, on_queue
 
 from redrive.queues.broker import TicketBroker
@@ -35,7 +35,7 @@ def test_the_example_runs(
             assert on_queue(mechanism, TicketBroker.depth) == 0
         finally:
             relaying.terminate()
-            assert finished(relaying).code == 0
+            assert wait_for_exit(relaying).code == 0
         app.enqueue("receipt", 2, key="2")
     shop["lambda_handler"]({}, SimpleNamespace(get_remaining_time_in_millis=lambda: 300_000))
     assert "order 2" in capsys.readouterr().out

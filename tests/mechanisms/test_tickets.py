@@ -32,7 +32,7 @@ on_postgres = pytest.mark.parametrize("url", ["postgres"], indirect=True)
 
 
 @pytest.fixture(autouse=True)
-def no_periodic_looks(monkeypatch: pytest.MonkeyPatch) -> None:
+def no_periodic_polls(monkeypatch: pytest.MonkeyPatch) -> None:
     """Stop workers from finding work or an expired role by themselves, which would hide a missing ticket."""
     monkeypatch.setattr(ticket_worker, "EXPIRY_S", 1e6)
 
@@ -119,9 +119,9 @@ def test_a_handover_skips_no_scheduled_run(fleet: Fleet) -> None:
     now = [(time.time_ns() // 1000 // HOUR + 1) * HOUR - 5_000_000]
 
     def worker() -> Redrive:
-        made = fleet.app(schedules={"hourly": {"every": "1h", "handler": "other"}}, clock=lambda: now[0])
-        made.handler("other")(lambda ctx, payload: None)
-        return made
+        app = fleet.app(schedules={"hourly": {"every": "1h", "handler": "other"}}, clock=lambda: now[0])
+        app.handler("other")(lambda ctx, payload: None)
+        return app
 
     def owner() -> list[tuple[int]]:
         return rows(fleet.producer, "SELECT worker FROM @job_schedule")

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Self
 
 from tests.services.needs import required
-from tests.services.process import ServiceFailed, accepts, free_port, quick_place, wait_until
+from tests.services.process import ServiceFailed, accepts, fast_temp_dir, free_port, wait_until
 
 AWS_ENVIRONMENT = {
     "AWS_ACCESS_KEY_ID": "testing",
@@ -39,7 +39,7 @@ class BrokerServer:
     def __init__(self, tls: tuple[Path, Path] | None = None) -> None:
         self.port, self.tls_port, self.tls = free_port(), free_port(), tls
         self.url = self.url_format.format(self.port)
-        self.folder = Path(tempfile.mkdtemp(prefix="redrive-broker-", dir=quick_place()))
+        self.folder = Path(tempfile.mkdtemp(prefix="redrive-broker-", dir=fast_temp_dir()))
         self._processes: list[subprocess.Popen[bytes]] = []
 
     def start(self) -> None:

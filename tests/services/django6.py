@@ -18,7 +18,7 @@ def django6_python() -> str:
     with pytest.MonkeyPatch.context() as patch:
         patch.syspath_prepend(ROOT / "tools")
         from environment import ensure, venv_python
-        from pythons import present
-    version, python = present().popitem()  # the newest
+        from pythons import installed_pythons
+    version, python = installed_pythons().popitem()  # the newest
     ensure(python, venv := ROOT / f".venv-{version}")
     return str(venv_python(venv))

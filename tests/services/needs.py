@@ -93,45 +93,45 @@ def _version_of(bindir: Path) -> tuple[int, ...]:
     if not all((bindir / name).is_file() for name in ("postgres", "initdb", "pg_ctl")):
         return ()
     try:
-        done = subprocess.run([bindir / "postgres", "--version"], capture_output=True, text=True, check=False)
+        process = subprocess.run([bindir / "postgres", "--version"], capture_output=True, text=True, check=False)
     except OSError:
         return ()
-    found = re.search(r"(\d+)(?:\.(\d+))?", done.stdout)
-    return tuple(int(part) for part in found.groups() if part) if found else ()
+    match = re.search(r"(\d+)(?:\.(\d+))?", process.stdout)
+    return tuple(int(part) for part in match.groups() if part) if match else ()
 
 
 def postgres_bin() -> Path | None:
     """The folder of PostgreSQL's server programs: Debian's newest, else those on PATH. None below 13."""
     debian = [(_version_of(folder), folder) for folder in Path("/usr/lib/postgresql").glob("*/bin")]
-    found = max(debian, default=((), Path()))
-    if not found[0]:
-        places = [Path(initdb).resolve().parent] if (initdb := shutil.which("initdb")) else []
+    newest = max(debian, default=((), Path()))
+    if not newest[0]:
+        bin_dirs = [Path(initdb).resolve().parent] if (initdb := shutil.which("initdb")) else []
         if config := shutil.which("pg_config"):
-            done = subprocess.run([config, "--bindir"], capture_output=True, text=True, check=False)
-            places.append(Path(done.stdout.strip()))
-        found = max(((_version_of(place), place) for place in places), default=((), Path()))
-    return found[1] if found[0] >= (OLDEST_POSTGRES,) else None
+            process = subprocess.run([config, "--bindir"], capture_output=True, text=True, check=False)
+            bin_dirs.append(Path(process.stdout.strip()))
+        newest = max(((_version_of(bin_dir), bin_dir) for bin_dir in bin_dirs), default=((), Path()))
+    return newest[1] if newest[0] >= (OLDEST_POSTGRES,) else None
 
 
-def _program(name: str) -> Path | None:
+def _find_program(name: str) -> Path | None:
     """``name`` on PATH or among the system's daemons, which a user's PATH may lack."""
-    found = shutil.which(name) or shutil.which(name, path=os.pathsep.join(SBIN))
-    return Path(found) if found else None
+    path = shutil.which(name) or shutil.which(name, path=os.pathsep.join(SBIN))
+    return Path(path) if path else None
 
 
 def pgbouncer_program() -> Path | None:
     """pgbouncer's program."""
-    return _program("pgbouncer")
+    return _find_program("pgbouncer")
 
 
 def chromium_program() -> Path | None:
     """Chromium, under the name that Debian or others give it."""
-    return _program("chromium") or _program("chromium-browser") or _program("google-chrome")
+    return _find_program("chromium") or _find_program("chromium-browser") or _find_program("google-chrome")
 
 
 def rabbitmq_program() -> Path | None:
     """RabbitMQ's start script. Avoids Debian's wrapper on PATH, which only runs the system's instance."""
-    return _program("/usr/lib/rabbitmq/bin/rabbitmq-server") or _program("rabbitmq-server")
+    return _find_program("/usr/lib/rabbitmq/bin/rabbitmq-server") or _find_program("rabbitmq-server")
 
 
 def _second_python() -> Path | None:
@@ -164,16 +164,16 @@ NEEDS = [
     Need("PostgreSQL", postgres_bin, ("postgresql",), f"PostgreSQL {OLDEST_POSTGRES} or later with initdb on PATH"),
     Need("pgbouncer", pgbouncer_program, ("pgbouncer",), "pgbouncer on PATH"),
     # Where Node.js comes from another source than Debian it brings npm, and Debian's npm would not fit it.
-    Need("Node.js", lambda: _program("node"), ("nodejs", "npm"), "Node.js 18 or later"),
+    Need("Node.js", lambda: _find_program("node"), ("nodejs", "npm"), "Node.js 18 or later"),
     Need("Chromium", chromium_program, ("chromium",), "Chromium on PATH"),
-    Need("npm", lambda: _program("npm"), ("npm",), "npm"),
-    Need("promtool", lambda: _program("promtool"), ("prometheus",), "promtool of Prometheus 2.40 or later"),
-    Need("nginx", lambda: _program("nginx"), ("nginx",), "nginx with its SSL module on PATH"),
-    Need("Redis", lambda: _program("redis-server"), ("redis-server",), "redis-server 7 or later on PATH"),
+    Need("npm", lambda: _find_program("npm"), ("npm",), "npm"),
+    Need("promtool", lambda: _find_program("promtool"), ("prometheus",), "promtool of Prometheus 2.40 or later"),
+    Need("nginx", lambda: _find_program("nginx"), ("nginx",), "nginx with its SSL module on PATH"),
+    Need("Redis", lambda: _find_program("redis-server"), ("redis-server",), "redis-server 7 or later on PATH"),
     Need("RabbitMQ", rabbitmq_program, ("rabbitmq-server",), "rabbitmq-server 3.10 or later and epmd on PATH"),
-    Need("bash", lambda: _program("bash"), ("bash",), "bash on PATH"),
-    Need("curl", lambda: _program("curl"), ("curl",), "curl on PATH"),
-    Need("OpenSSL", lambda: _program("openssl"), ("openssl",), "openssl on PATH"),
+    Need("bash", lambda: _find_program("bash"), ("bash",), "bash on PATH"),
+    Need("curl", lambda: _find_program("curl"), ("curl",), "curl on PATH"),
+    Need("OpenSSL", lambda: _find_program("openssl"), ("openssl",), "openssl on PATH"),
 ]
 """The requirements that `install` can provide."""
 
@@ -200,7 +200,7 @@ def required(name: str) -> Path:
 
 
 @contextmanager
-def _present(path: Path, text: str, mode: int) -> Iterator[None]:
+def _temporary_file(path: Path, text: str, mode: int) -> Iterator[None]:
     """A file (and its folders) that exists only meanwhile; one that is there already is left alone."""
     if path.exists():
         yield
@@ -241,8 +241,8 @@ def install(absent: list[Need]) -> None:
     """
     packages = _debian_packages(absent)
     with ExitStack() as stack:
-        stack.enter_context(_present(POLICY, "#!/bin/sh\nexit 101\n", 0o755))
-        stack.enter_context(_present(DROP_IN, "create_main_cluster = false\n", 0o644))
+        stack.enter_context(_temporary_file(POLICY, "#!/bin/sh\nexit 101\n", 0o755))
+        stack.enter_context(_temporary_file(DROP_IN, "create_main_cluster = false\n", 0o644))
         command = ("install", "-y", "--no-install-recommends", *packages)
         if apt_get(*command) != 0:
             # The lists are absent on a fresh machine, or too old to name what the mirror has.

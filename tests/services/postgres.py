@@ -19,9 +19,9 @@ from tests.services.needs import required
 from tests.services.process import (
     Guard,
     ServiceFailed,
+    chown_to_service_user,
     configuration,
     free_port,
-    give_away,
     is_linux,
     private_folder,
     run,
@@ -89,7 +89,7 @@ class PostgresServer:
                 }
                 | dict(settings or {})
             )
-            server._start_somewhere()
+            server._start_on_free_port()
         except BaseException:
             server.close()
             raise
@@ -99,7 +99,7 @@ class PostgresServer:
         if self.data.exists() and any(self.data.iterdir()):
             raise ServiceFailed(f"{self.data} is not empty; a new server needs a folder of its own")
         self.data.mkdir(parents=True, exist_ok=True)
-        give_away(self.data)
+        chown_to_service_user(self.data)
         if run(["test", "-w", self.data])[0] != 0:
             raise ServiceFailed(f"the user that runs PostgreSQL cannot reach {self.data}; pass no folder")
         initdb: list[str | Path] = [self.bin / "initdb", "-D", self.data]
@@ -113,15 +113,15 @@ class PostgresServer:
         with (self.data / "postgresql.conf").open("a", encoding="utf-8") as file:
             file.write("\n" + configuration(settings))
 
-    def _start_somewhere(self) -> None:
+    def _start_on_free_port(self) -> None:
         """Between finding a port and taking it, another process may take it: then try another one."""
         for attempt in range(1, PORTS_TRIED + 1):
             self.port = free_port()
-            seen = len(self.log())
+            log_offset = len(self.log())
             try:
                 return self.start_again()
             except ServiceFailed:
-                if attempt == PORTS_TRIED or "Address already in use" not in self.log()[seen:]:
+                if attempt == PORTS_TRIED or "Address already in use" not in self.log()[log_offset:]:
                     raise
         return None
 
@@ -129,17 +129,17 @@ class PostgresServer:
     def standby(self) -> Iterator[PostgresServer]:
         """A second server that follows this one, and says every second how far it is."""
         home = private_folder("redrive-pg-")
-        other = type(self)(home, home / "data", self.bin)
+        replica = type(self)(home, home / "data", self.bin)
         try:
-            copy: list[str | Path] = [self.bin / "pg_basebackup", "-d", self.url(), "-D", other.data]
+            copy: list[str | Path] = [self.bin / "pg_basebackup", "-d", self.url(), "-D", replica.data]
             code, text = run([*copy, "--write-recovery-conf", "--checkpoint=fast", "--no-sync"])
             if code != 0:
                 raise ServiceFailed(f"pg_basebackup failed:\n{text}")
-            other._configure({"unix_socket_directories": str(home), "wal_receiver_status_interval": "1s"})
-            other._start_somewhere()
-            yield other
+            replica._configure({"unix_socket_directories": str(home), "wal_receiver_status_interval": "1s"})
+            replica._start_on_free_port()
+            yield replica
         finally:
-            other.close()
+            replica.close()
 
     def wait_for(self, primary: PostgresServer) -> None:
         """Wait until this standby has replayed everything that ``primary`` has committed."""
@@ -253,13 +253,13 @@ class PostgresServer:
             else:
                 statement = sql.SQL("ALTER SYSTEM SET {} = {}").format(sql.Identifier(name), sql.Literal(value))
                 connection.execute(statement)
-        before = self._loaded()
+        before = self._config_load_time()
         with self.connect() as connection:
             connection.execute("SELECT pg_reload_conf()")
         # A new session starts with what the main process had read by then.
-        wait_until("the configuration was read again", lambda: self._loaded() > before)
+        wait_until("the configuration was read again", lambda: self._config_load_time() > before)
 
-    def _loaded(self) -> Any:
+    def _config_load_time(self) -> Any:
         with self.connect() as connection:
             row = connection.execute("SELECT pg_conf_load_time()").fetchone()
         return row[0] if row else None
@@ -276,14 +276,14 @@ class PostgresServer:
             " WHERE backend_type = 'client backend' AND pid <> pg_backend_pid() AND application_name LIKE %s"
         )
         with self.connect() as connection:
-            ended = [row[0] for row in connection.execute(statement, [application_name_like])]
+            pids = [row[0] for row in connection.execute(statement, [application_name_like])]
 
-            def gone() -> bool:
-                left = connection.execute("SELECT 1 FROM pg_stat_activity WHERE pid = ANY(%s)", [ended]).fetchone()
-                return left is None
+            def all_ended() -> bool:
+                remaining = connection.execute("SELECT 1 FROM pg_stat_activity WHERE pid = ANY(%s)", [pids]).fetchone()
+                return remaining is None
 
-            wait_until("the sessions ended", gone)
-        return len(ended)
+            wait_until("the sessions ended", all_ended)
+        return len(pids)
 
     def log(self) -> str:
         """What the server has written to its log file."""

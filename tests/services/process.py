@@ -16,7 +16,7 @@ from typing import TypedDict
 
 COMMAND_TIMEOUT_S = 60.0
 POLL_S = 0.01
-PLENTY = 4 * 2**30
+MIN_FREE_BYTES = 4 * 2**30
 """Bytes. A whole run needs less than a quarter."""
 
 
@@ -55,21 +55,21 @@ def private_folder(prefix: str) -> Path:
     """A new folder with a short path (a Unix socket's is at most about 100 bytes), owned by the service's user."""
     base = "/tmp" if Path("/tmp").is_dir() else tempfile.gettempdir()
     folder = Path(tempfile.mkdtemp(prefix=prefix, dir=base))
-    give_away(folder)
+    chown_to_service_user(folder)
     return folder
 
 
-def quick_place() -> Path:
+def fast_temp_dir() -> Path:
     """Where tests keep their files: in memory where there is plenty, since on a disk each commit waits for it."""
     memory = Path("/dev/shm")
     if is_linux() and memory.is_dir() and os.access(memory, os.W_OK):
-        about = os.statvfs(memory)
-        if about.f_bavail * about.f_frsize >= PLENTY and not about.f_flag & os.ST_NOEXEC:
+        stats = os.statvfs(memory)
+        if stats.f_bavail * stats.f_frsize >= MIN_FREE_BYTES and not stats.f_flag & os.ST_NOEXEC:
             return memory
     return Path(tempfile.gettempdir())
 
 
-def give_away(folder: Path) -> None:
+def chown_to_service_user(folder: Path) -> None:
     """Make the service's user the owner of ``folder`` (not of what is in it)."""
     identity = service_identity()
     if identity:
@@ -87,8 +87,8 @@ def free_port() -> int:
         lowest = int(Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split()[0])
     except (OSError, ValueError, IndexError):
         pass
-    above = range(10_240, lowest) if lowest > 12_000 else range(61_000, 65_536)
-    for port in random.SystemRandom().sample(above, 200):
+    candidates = range(10_240, lowest) if lowest > 12_000 else range(61_000, 65_536)
+    for port in random.SystemRandom().sample(candidates, 200):
         with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
@@ -104,7 +104,7 @@ def run(command: Sequence[str | os.PathLike[str]], *, timeout_s: float = COMMAND
     with tempfile.TemporaryFile() as output:
         # A file and not a pipe: a server that outlives the command may keep its output open.
         try:
-            done = subprocess.run(
+            process = subprocess.run(
                 command,
                 stdin=subprocess.DEVNULL,
                 stdout=output,
@@ -120,15 +120,15 @@ def run(command: Sequence[str | os.PathLike[str]], *, timeout_s: float = COMMAND
             text = output.read().decode(errors="replace")
             raise ServiceFailed(f"{command[0]} was not done within {timeout_s:g} s:\n{text}") from None
         output.seek(0)
-        return done.returncode, output.read().decode(errors="replace")
+        return process.returncode, output.read().decode(errors="replace")
 
 
-def wait_until(what: str, holds: Callable[[], bool], *, timeout_s: float = 10.0) -> None:
-    """Ask ``holds`` again and again until it is true; `ServiceFailed` after ``timeout_s`` seconds."""
+def wait_until(description: str, condition: Callable[[], bool], *, timeout_s: float = 10.0) -> None:
+    """Ask ``condition`` again and again until it is true; `ServiceFailed` after ``timeout_s`` seconds."""
     deadline = time.monotonic() + timeout_s
-    while not holds():
+    while not condition():
         if time.monotonic() > deadline:
-            raise ServiceFailed(f"not within {timeout_s:g} s: {what}")
+            raise ServiceFailed(f"not within {timeout_s:g} s: {description}")
         time.sleep(POLL_S)
 
 

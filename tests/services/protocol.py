@@ -60,46 +60,46 @@ class Conversation:
             portal, name, _ = body.split(b"\0", 2)
             self.portals[portal] = self.statements.get(name, "")
         elif kind == b"C":
-            named = self.statements if body[:1] == b"S" else self.portals
-            named.pop(body[1:].rstrip(b"\0"), None)
+            registry = self.statements if body[:1] == b"S" else self.portals
+            registry.pop(body[1:].rstrip(b"\0"), None)
         elif kind == b"E":
             return self.portals.get(body.split(b"\0", 1)[0], "")
         elif kind == b"Q":
             return body.rstrip(b"\0").decode(errors="replace")
         return None
 
-    def owes(self, kind: bytes) -> None:
+    def expect_response(self, kind: bytes) -> None:
         """The server will have to answer this client's message."""
         if kind == b"E":
             self.awaited.append(Awaited("E"))
         elif kind in ENDS_WITH_READY:
             self.awaited.append(Awaited("Z"))
 
-    def last_owed(self) -> Awaited:
+    def last_expected_response(self) -> Awaited:
         """The answer to the client's latest message that gets one; one that came if all are answered."""
         if self.awaited:
             return self.awaited[-1]
-        answered = Awaited("E")
-        answered.came.set()
-        return answered
+        completed = Awaited("E")
+        completed.came.set()
+        return completed
 
     def answers(self, kind: bytes) -> None:
         """Take note of a server's message."""
         if kind == b"Z":
             # After an error the server skips what was sent before the Sync.
             while self.awaited:
-                done = self.awaited.popleft()
-                done.came.set()
-                if done.kind == "Z":
+                completed = self.awaited.popleft()
+                completed.came.set()
+                if completed.kind == "Z":
                     break
         elif self.awaited and self.awaited[0].kind == "E" and kind in (b"C", b"I", b"s"):
             self.awaited.popleft().came.set()
         elif kind == b"E":
             # None of the Executes before the Sync gets another answer; they leave with the ReadyForQuery.
-            for each in self.awaited:
-                if each.kind == "Z":
+            for pending in self.awaited:
+                if pending.kind == "Z":
                     break
-                each.came.set()
+                pending.came.set()
         elif kind in (b"G", b"W") and self.awaited:
             # The server wants data from the client: nothing more comes until it has them.
             self.awaited[0].came.set()

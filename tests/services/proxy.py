@@ -53,9 +53,9 @@ class Counters:
 class Fault:
     """A cut that was asked for. It happens at the ``nth`` to ``nth + times - 1``-th match, over all connections."""
 
-    def __init__(self, when: Literal["before", "after"], what: Predicate, nth: int, times: int) -> None:
+    def __init__(self, when: Literal["before", "after"], predicate: Predicate, nth: int, times: int) -> None:
         self.when = when
-        self.what = what
+        self.what = predicate
         self.first = nth
         self.last = nth + times - 1
         self.matches = 0
@@ -87,8 +87,8 @@ class Fault:
     def wait(self, timeout_s: float = 10.0) -> None:
         """Return when it is done; `AssertionError` if that takes longer."""
         if not self._done.wait(timeout_s):
-            said = f"{self.matches} matches, {self.fired} cuts"
-            raise AssertionError(f"no cut {self.when} {self.what!r} within {timeout_s:g} s: {said}")
+            progress = f"{self.matches} matches, {self.fired} cuts"
+            raise AssertionError(f"no cut {self.when} {self.what!r} within {timeout_s:g} s: {progress}")
 
 
 @dataclass(eq=False)
@@ -145,11 +145,11 @@ class Proxy:
         """Listen on a loopback port, in front of the server that this URL names."""
         proxy = cls(server_url)
         proxy._thread.start()
-        proxy._do(proxy._listen())
+        proxy._run_in_loop(proxy._listen())
         return proxy
 
-    def _do(self, act: Coroutine[Any, Any, T]) -> T:
-        return asyncio.run_coroutine_threadsafe(act, self._loop).result(CONTROL_TIMEOUT_S)
+    def _run_in_loop(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result(CONTROL_TIMEOUT_S)
 
     async def _listen(self) -> None:
         self._flowing = asyncio.Event()
@@ -163,20 +163,20 @@ class Proxy:
         user, at, _ = parts.netloc.rpartition("@")
         return urlunsplit(parts._replace(netloc=f"{user}{at}127.0.0.1:{self.port}"))
 
-    def cut_after(self, what: Predicate, *, nth: int = 1, times: int = 1) -> Fault:
+    def cut_after(self, predicate: Predicate, *, nth: int = 1, times: int = 1) -> Fault:
         """Let a statement reach the server, wait for its answer, swallow it and reset the connection.
 
-        ``what`` is text that the SQL contains (case matters), or a function of the SQL. A statement is one that
+        ``predicate`` is text that the SQL contains (case matters), or a function of the SQL. A statement is one that
         runs: a Query, or the Execute of a prepared one. Its answer is ReadyForQuery: an implicit transaction
         has committed by then. A client that only flushes (a pipeline without Sync) is cut when the statement
         itself is answered, and a COPY FROM STDIN when the server asks for the data. Nothing that the client
         sent before it is left unforwarded; replies that were on their way may be lost with it.
         """
-        return self._do(self._add(Fault("after", what, nth, times)))
+        return self._run_in_loop(self._add(Fault("after", predicate, nth, times)))
 
-    def cut_before(self, what: Predicate, *, nth: int = 1, times: int = 1) -> Fault:
+    def cut_before(self, predicate: Predicate, *, nth: int = 1, times: int = 1) -> Fault:
         """Reset the connection in place of forwarding a statement: it is certainly not applied."""
-        return self._do(self._add(Fault("before", what, nth, times)))
+        return self._run_in_loop(self._add(Fault("before", predicate, nth, times)))
 
     async def _add(self, fault: Fault) -> Fault:
         self._faults.append(fault)
@@ -188,7 +188,7 @@ class Proxy:
         async def act() -> None:
             self._faults.clear()
 
-        self._do(act())
+        self._run_in_loop(act())
 
     def refuse(self, on: bool) -> None:
         """Reset every new connection. Those that exist go on."""
@@ -196,7 +196,7 @@ class Proxy:
         async def act() -> None:
             self._refusing = on
 
-        self._do(act())
+        self._run_in_loop(act())
 
     def freeze(self, on: bool) -> None:
         """Accept connections and forward nothing, in either direction; nothing is lost once it is off."""
@@ -207,7 +207,7 @@ class Proxy:
             else:
                 self._flowing.set()
 
-        self._do(act())
+        self._run_in_loop(act())
 
     def cut_all(self) -> int:
         """Reset every connection that exists; how many."""
@@ -220,18 +220,18 @@ class Proxy:
                 await asyncio.wait(set(self._handlers), timeout=CONTROL_TIMEOUT_S)
             return count
 
-        count = self._do(act())
+        count = self._run_in_loop(act())
         self.counters.cut_all += count
         return count
 
-    def executions(self, what: Predicate = "") -> int:
+    def executions(self, predicate: Predicate = "") -> int:
         """How many statements that contain this text (or satisfy this function) clients have sent."""
-        fault = Fault("before", what, 1, 1)
+        fault = Fault("before", predicate, 1, 1)
 
         async def act() -> int:
             return sum(count for sql, count in self._executions.items() if fault.matches_sql(sql))
 
-        return self._do(act())
+        return self._run_in_loop(act())
 
     def close(self) -> None:
         """Reset every connection and stop listening. May be called again."""
@@ -242,7 +242,7 @@ class Proxy:
         async def stop_listening() -> None:
             self._listener.close()
 
-        self._do(stop_listening())
+        self._run_in_loop(stop_listening())
         self.cut_all()
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join(CONTROL_TIMEOUT_S)
@@ -277,10 +277,10 @@ class Proxy:
             link.end()
             self._links.discard(link)
             self._handlers.discard(task)
-            for each in (link.client, link.server):
-                if each is not None:
+            for stream in (link.client, link.server):
+                if stream is not None:
                     with suppress(OSError):
-                        await each.wait_closed()
+                        await stream.wait_closed()
 
     async def _connect(self, link: Link) -> asyncio.StreamWriter:
         reader, link.server = await asyncio.open_connection(*self._target)
@@ -294,11 +294,11 @@ class Proxy:
             while True:
                 kind, body = await read_message(reader)
                 await self._flowing.wait()
-                if self._strikes(link, link.said.runs(kind, body)):
+                if self._cut_if_fault_matches(link, link.said.runs(kind, body)):
                     return
-                link.said.owes(kind)
+                link.said.expect_response(kind)
                 if link.fault is not None and kind in (*ENDS_WITH_READY, FLUSH):
-                    link.cut_at = link.said.last_owed()
+                    link.cut_at = link.said.last_expected_response()
                 server.write(message(kind, body))
                 await server.drain()
                 if link.cut_at is not None:
@@ -314,27 +314,27 @@ class Proxy:
 
     async def _startup(self, link: Link, reader: asyncio.StreamReader) -> asyncio.StreamWriter:
         while True:
-            code, whole = await read_startup(reader)
+            code, startup_message = await read_startup(reader)
             await self._flowing.wait()
             if code in (TLS, GSS):
                 link.client.write(b"N")
                 continue
             server = await self._connect(link)
-            server.write(whole)
+            server.write(startup_message)
             await server.drain()
             if code == CANCEL:
                 # The server says nothing and closes, which ends the other direction and this one with it.
                 await reader.read()
             return server
 
-    def _strikes(self, link: Link, sql: str | None) -> bool:
+    def _cut_if_fault_matches(self, link: Link, sql: str | None) -> bool:
         """Whether the statement that is about to run has just cut the connection."""
         if sql is None:
             return False
         self._executions[sql] += 1
         if link.fault is not None:
             return False
-        fault = next((each for each in self._faults if each.take(sql)), None)
+        fault = next((candidate for candidate in self._faults if candidate.take(sql)), None)
         if fault is None:
             return False
         if fault.when == "after":

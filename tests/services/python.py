@@ -42,7 +42,7 @@ LIBRARIES: Final = (
     "uvicorn",
     "uvloop",
 )
-OWN: Final = (
+REDRIVE_MODULES: Final = (
     "redrive.cleanup.rows",
     "redrive.cli.output",
     "redrive.cli.values",
@@ -57,52 +57,59 @@ OWN: Final = (
     "redrive.runtime.isolation",
 )
 """Modules of redrive, and others come with them."""
-_KEEPING: Final = ("redrive.process.failpoint", "redrive.process.fork")
+_STATEFUL_MODULES: Final = ("redrive.process.failpoint", "redrive.process.fork")
 """Modules that keep something of the process that loads them. Whatever needs them is left to the program."""
-_MOST: Final = 128 * 1024
+_MAX_REQUEST_BYTES: Final = 128 * 1024
 """Bytes that one request may have."""
 _SET_CHILD_SUBREAPER: Final = 36
 _lock = threading.Lock()
-_ways: dict[int, socket.socket] = {}
+_server_sockets: dict[int, socket.socket] = {}
 """To the process that forks, by who started it."""
 
 
 class Popen(subprocess.Popen[Any]):
     """As ``subprocess.Popen``. Other programs, and those with unusual arguments, start as they always do."""
 
-    def __init__(self, args: Any, **more: Any) -> None:
-        usual = {"cwd", "env", "stdin", "stdout", "stderr", "text"}
+    def __init__(self, args: Any, **kwargs: Any) -> None:
+        supported_options = {"cwd", "env", "stdin", "stdout", "stderr", "text"}
         is_python = not isinstance(args, str) and args[0] == sys.executable and sys.platform == "linux"
-        self._program = _program([str(one) for one in args[1:]]) if is_python and set(more) <= usual else None
-        super().__init__(args, **more)
+        self._program = (
+            _program([str(argument) for argument in args[1:]])
+            if is_python and set(kwargs) <= supported_options
+            else None
+        )
+        super().__init__(args, **kwargs)
 
-    def _execute_child(self, args: Any, executable: Any, preexec_fn: Any, close_fds: Any, *rest: Any) -> None:
+    def _execute_child(self, args: Any, executable: Any, preexec_fn: Any, close_fds: Any, *popen_args: Any) -> None:
         if self._program is None:
-            return super()._execute_child(args, executable, preexec_fn, close_fds, *rest)
-        _, cwd, env, _, _, _, *pipes = rest
+            return super()._execute_child(args, executable, preexec_fn, close_fds, *popen_args)
+        _, cwd, env, _, _, _, *pipes = popen_args
         pipes = pipes[:6]
-        ends = [given if given != -1 else own for own, given in enumerate((pipes[0], pipes[3], pipes[5]))]
-        self.pid = _fork({**self._program, "cwd": str(Path(cwd or ".").absolute()), "env": env}, ends)
+        stream_fds = [
+            pipe_fd if pipe_fd != -1 else standard_fd
+            for standard_fd, pipe_fd in enumerate((pipes[0], pipes[3], pipes[5]))
+        ]
+        self.pid = _fork({**self._program, "cwd": str(Path(cwd or ".").absolute()), "env": env}, stream_fds)
         self._child_created = True
         self._close_pipe_fds(*pipes)
         return None
 
 
-def run(args: Any, **more: Any) -> subprocess.CompletedProcess[Any]:
+def run(args: Any, **kwargs: Any) -> subprocess.CompletedProcess[Any]:
     """As ``subprocess.run``, with its ``timeout``, ``check`` and ``capture_output``."""
-    timeout, check = more.pop("timeout", None), more.pop("check", False)
-    if more.pop("capture_output", False):
-        more |= {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
-    with Popen(args, **more) as process:
+    timeout, check = kwargs.pop("timeout", None), kwargs.pop("check", False)
+    if kwargs.pop("capture_output", False):
+        kwargs |= {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with Popen(args, **kwargs) as process:
         try:
-            out, err = process.communicate(timeout=timeout)
+            stdout, stderr = process.communicate(timeout=timeout)
         except BaseException:
             process.kill()
             raise
-    done = subprocess.CompletedProcess(args, process.returncode, out, err)
+    completed = subprocess.CompletedProcess(args, process.returncode, stdout, stderr)
     if check:
-        done.check_returncode()
-    return done
+        completed.check_returncode()
+    return completed
 
 
 def _program(arguments: list[str]) -> dict[str, Any] | None:
@@ -112,124 +119,126 @@ def _program(arguments: list[str]) -> dict[str, Any] | None:
     return {"kind": kind, "words": words, "is_safe": is_safe} if kind in ("-m", "-c") else None
 
 
-def _fork(program: dict[str, Any], ends: list[int]) -> int:
+def _fork(program: dict[str, Any], stream_fds: list[int]) -> int:
     """Have the program run with these standard streams; its process ID."""
     request = json.dumps({**program, "env": dict(program["env"] or os.environ), "parent": os.getpid()}).encode()
     with _lock:
-        way = _way()
+        server_socket = _fork_server_socket()
         # An orphan becomes the child of its nearest ancestor that asks for orphans.
-        _adopt(True)
+        _set_subreaper(True)
         try:
-            socket.send_fds(way, [request], ends)
-            return int(way.recv(20))
+            socket.send_fds(server_socket, [request], stream_fds)
+            return int(server_socket.recv(20))
         finally:
-            _adopt(False)
+            _set_subreaper(False)
 
 
-def _adopt(orphans: bool) -> None:
+def _set_subreaper(orphans: bool) -> None:
     ctypes.CDLL(None).prctl(_SET_CHILD_SUBREAPER, int(orphans), 0, 0, 0)
 
 
-def _way() -> socket.socket:
+def _fork_server_socket() -> socket.socket:
     """To the process that forks, which is started when the first program is, and ended with this process."""
-    if os.getpid() not in _ways:
-        ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        for one in (ours, theirs):
-            one.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 2 * _MOST)
-        command = [sys.executable, "-P", __file__, str(theirs.fileno())]
+    if os.getpid() not in _server_sockets:
+        client_end, server_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        for sock in (client_end, server_end):
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 2 * _MAX_REQUEST_BYTES)
+        command = [sys.executable, "-P", __file__, str(server_end.fileno())]
         forker = subprocess.Popen(
-            command, pass_fds=[theirs.fileno()], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL
+            command, pass_fds=[server_end.fileno()], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL
         )
-        theirs.close()
-        _ways[os.getpid()] = ours
-        atexit.register(_end, os.getpid(), ours, forker)
-    return _ways[os.getpid()]
+        server_end.close()
+        _server_sockets[os.getpid()] = client_end
+        atexit.register(_stop_fork_server, os.getpid(), client_end, forker)
+    return _server_sockets[os.getpid()]
 
 
-def _end(starter: int, way: socket.socket, forker: subprocess.Popen[bytes]) -> None:
-    if os.getpid() == starter:
-        way.close()
+def _stop_fork_server(owner_pid: int, server_socket: socket.socket, forker: subprocess.Popen[bytes]) -> None:
+    if os.getpid() == owner_pid:
+        server_socket.close()
         forker.kill()
         forker.wait()
 
 
-def _serve(way: socket.socket) -> tuple[dict[str, Any], list[int]]:
+def _serve(server_socket: socket.socket) -> tuple[dict[str, Any], list[int]]:
     """Fork whenever asked. Returns in each child, with what to run and its standard streams."""
     while True:
-        request, ends, _, _ = socket.recv_fds(way, _MOST, 3)
+        request, stream_fds, _, _ = socket.recv_fds(server_socket, _MAX_REQUEST_BYTES, 3)
         if not request:
             os._exit(0)
-        between = os.fork()
-        if between:
-            os.waitpid(between, 0)
-            for end in ends:
-                os.close(end)
+        intermediate_pid = os.fork()
+        if intermediate_pid:
+            os.waitpid(intermediate_pid, 0)
+            for fd in stream_fds:
+                os.close(fd)
             continue
         if os.fork():
             os._exit(0)
         program = json.loads(request)
         while os.getppid() != program["parent"]:
             time.sleep(0.0001)
-        way.send(str(os.getpid()).encode())
-        way.close()
-        return program, ends
+        server_socket.send(str(os.getpid()).encode())
+        server_socket.close()
+        return program, stream_fds
 
 
-def _become(program: dict[str, Any], ends: list[int]) -> None:
+def _run_program(program: dict[str, Any], stream_fds: list[int]) -> None:
     """Run it as ``python`` would."""
-    for own, end in enumerate(ends):
-        os.dup2(end, own)
-    for end in ends:
-        os.close(end)
+    for standard_fd, fd in enumerate(stream_fds):
+        os.dup2(fd, standard_fd)
+    for fd in stream_fds:
+        os.close(fd)
     signal.signal(signal.SIGINT, signal.default_int_handler)
     os.chdir(program["cwd"])
     os.environ.clear()
     os.environ.update(program["env"])
     sys.path[:0] = [] if program["is_safe"] else [str(Path.cwd()) if program["kind"] == "-m" else ""]
-    sys.path[:0] = [one for one in os.environ.get("PYTHONPATH", "").split(os.pathsep) if one and one not in sys.path]
+    sys.path[:0] = [
+        entry for entry in os.environ.get("PYTHONPATH", "").split(os.pathsep) if entry and entry not in sys.path
+    ]
     _forget_other_release()
     with suppress(ImportError):
         sys.modules.pop("sitecustomize", None)  # Debian's Python has already imported its own.
         importlib.import_module("sitecustomize")
-    what, *arguments = program["words"]
+    target, *arguments = program["words"]
     sys.argv = [program["kind"], *arguments]
     if program["kind"] == "-m":
-        runpy.run_module(what, run_name="__main__", alter_sys=True)
+        runpy.run_module(target, run_name="__main__", alter_sys=True)
     else:
-        exec(compile(what, "<string>", "exec"), sys.modules["__main__"].__dict__)
+        exec(compile(target, "<string>", "exec"), sys.modules["__main__"].__dict__)
 
 
 def _forget_other_release() -> None:
     """Some programs are to run another copy of redrive: the one that their path leads to."""
-    found = importlib.machinery.PathFinder.find_spec("redrive")
-    if found is not None and found.origin != sys.modules["redrive"].__file__:
-        for name in [one for one in sys.modules if one.partition(".")[0] == "redrive"]:
+    spec = importlib.machinery.PathFinder.find_spec("redrive")
+    if spec is not None and spec.origin != sys.modules["redrive"].__file__:
+        for name in [module_name for module_name in sys.modules if module_name.partition(".")[0] == "redrive"]:
             del sys.modules[name]
 
 
 def _main() -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    sys.modules.update(dict.fromkeys(_KEEPING))  # None: cannot be imported
-    for name in (*LIBRARIES, *OWN):
+    sys.modules.update(dict.fromkeys(_STATEFUL_MODULES))  # None: cannot be imported
+    for name in (*LIBRARIES, *REDRIVE_MODULES):
         with suppress(ImportError):
             importlib.import_module(name)
-    for name in _KEEPING:
+    for name in _STATEFUL_MODULES:
         del sys.modules[name]
     assert threading.active_count() == 1, "a library started a thread, which no child would have"
     gc.collect()
     gc.freeze()
-    program, ends = _serve(socket.socket(fileno=int(sys.argv[1])))
+    program, stream_fds = _serve(socket.socket(fileno=int(sys.argv[1])))
     status = 0
     try:
-        _become(program, ends)
-    except SystemExit as end:
-        if not isinstance(end.code, int | None):
+        _run_program(program, stream_fds)
+    except SystemExit as exit_request:
+        if not isinstance(exit_request.code, int | None):
             raise
-        status = end.code or 0
-    _leave(status)
+        status = exit_request.code or 0
+    _exit_quickly(status)
 
 
-def _leave(status: int) -> None:
+def _exit_quickly(status: int) -> None:
     """End as Python does, but for taking the libraries apart: that takes as long as most commands."""
     threading._shutdown()
     atexit._run_exitfuncs()

@@ -34,34 +34,34 @@ REAL_S = 60.0
 _LEASE_CLOCKS = ("blocks", "engine", "heartbeat", "slot")
 
 
-class _Jumping(selectors.DefaultSelector):
+class _TimeSkippingSelector(selectors.DefaultSelector):
     """Where the loop would wait, its clock jumps."""
 
     jump: Callable[[float], None]
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
-        found: list[tuple[selectors.SelectorKey, int]] = super().select(0)
-        if found or timeout == 0:
-            return found
+        ready: list[tuple[selectors.SelectorKey, int]] = super().select(0)
+        if ready or timeout == 0:
+            return ready
         if timeout is not None:
             self.jump(timeout)
             return []
-        found = super().select(REAL_S)
-        assert found, "nothing is left to happen, and the test still waits for something"
-        return found
+        ready = super().select(REAL_S)
+        assert ready, "nothing is left to happen, and the test still waits for something"
+        return ready
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
     """An event loop that begins at :data:`EPOCH_US` and spends no time waiting."""
 
     def __init__(self, seed: int) -> None:
-        selector = _Jumping()
+        selector = _TimeSkippingSelector()
         selector.jump = self._jump
         self._passed_us = 0
         super().__init__(selector)
         self._clock_resolution = 1e-7
         self.random = random.Random(seed)
-        self._own = ThreadPoolExecutor(1, thread_name_prefix="sim")
+        self._default_executor = ThreadPoolExecutor(1, thread_name_prefix="sim")
 
     def _jump(self, seconds: float) -> None:
         # Never short of a timer, whatever the rounding.
@@ -94,12 +94,12 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def run_in_executor(  # type: ignore[override] # a future, as there
         self, executor: Executor | None, func: Callable[..., T], *args: Any
     ) -> asyncio.Future[T]:
-        chosen = self._own if executor is None else executor
-        return self.outside(lambda: chosen.submit(func, *args).result(REAL_S))
+        target_executor = self._default_executor if executor is None else executor
+        return self.outside(lambda: target_executor.submit(func, *args).result(REAL_S))
 
     def close(self) -> None:
         if not self.is_closed():
-            self._own.shutdown()
+            self._default_executor.shutdown()
         super().close()
 
 

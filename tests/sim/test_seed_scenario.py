@@ -53,9 +53,9 @@ class Dependency:
     def call(self) -> None:
         now = self._clock()
         self.calls.append(now)
-        lately = sum(1 for at in self.calls[-2 * PERMITTED :] if at > now - SECOND)
-        self.most = max(self.most, lately)
-        if lately > PERMITTED:
+        calls_last_second = sum(1 for at in self.calls[-2 * PERMITTED :] if at > now - SECOND)
+        self.most = max(self.most, calls_last_second)
+        if calls_last_second > PERMITTED:
             raise Permanent("http_429")
 
 
@@ -83,11 +83,11 @@ class Fleet:
         self.looks.append([])
         claim = app.ledger.claim
 
-        async def noted(*arguments: Any, **options: Any) -> Any:
+        async def recording_claim(*arguments: Any, **options: Any) -> Any:
             self.looks[number].append(self.loop.now_us())
             return await claim(*arguments, **options)
 
-        app.ledger.claim = noted  # type: ignore[method-assign]
+        app.ledger.claim = recording_claim  # type: ignore[method-assign]
 
         @app.handler("partition", policy=POLICY)
         async def partition(context: Any, payload: Any) -> None:
@@ -104,15 +104,15 @@ class Fleet:
         ]
         return [job.delivery_id for job in self.apps[0].enqueue_many(specs)]
 
-    def work(self, beside: Callable[[], Coroutine[Any, Any, None]] | None = None) -> None:
+    def work(self, concurrently: Callable[[], Coroutine[Any, Any, None]] | None = None) -> None:
         """Until every delivery has ended, and whatever is done beside."""
 
         async def main() -> None:
             stop = asyncio.Event()
             workers = [asyncio.create_task(app.work(stop=stop)) for app in self.apps]
             async with asyncio.timeout(120):
-                if beside is not None:
-                    await beside()
+                if concurrently is not None:
+                    await concurrently()
                 while await self.apps[0].ledger.outstanding([("partition", 1)]):
                     await asyncio.sleep(0.5)
             stop.set()
@@ -122,10 +122,10 @@ class Fleet:
 
     def history(self, deliveries: list[str]) -> list[list[AttemptView]]:
         """Every delivery's attempts."""
-        return [list(self.apps[0].operations.attempts(one)) for one in deliveries]
+        return [list(self.apps[0].operations.attempts(delivery_id)) for delivery_id in deliveries]
 
 
-@pytest.fixture(params=RUNS, ids=lambda one: f"{one[0]}-{one[1]}")
+@pytest.fixture(params=RUNS, ids=lambda run_params: f"{run_params[0]}-{run_params[1]}")
 def fleet(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Fleet]:
     """On every ledger."""
     ledger, seed = request.param
@@ -133,21 +133,21 @@ def fleet(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mo
         url = f"sqlite:///{tmp_path / 'ledger.db'}"
     else:
         url = f"{request.getfixturevalue('database')}?notify=off"
-    with opened(url, seed, monkeypatch) as made:
-        yield made
+    with open_fleet(url, seed, monkeypatch) as new_fleet:
+        yield new_fleet
 
 
 @contextmanager
-def opened(url: str, seed: int, monkeypatch: pytest.MonkeyPatch) -> Iterator[Fleet]:
+def open_fleet(url: str, seed: int, monkeypatch: pytest.MonkeyPatch) -> Iterator[Fleet]:
     """Workers on a new ledger, their dependency's limit in force."""
     with virtual_time(monkeypatch, seed) as loop, ExitStack() as stack:
         Redrive(url, clock=loop.now_us).init()
-        made = Fleet(loop, url)
+        new_fleet = Fleet(loop, url)
         for _ in range(WORKERS):
-            made.add()
-            stack.callback(made.apps[-1].close)
-        made.apps[0].limits.set(DEPENDENCY, rate=f"{PERMITTED}/s", burst=1)
-        yield made
+            new_fleet.add()
+            stack.callback(new_fleet.apps[-1].close)
+        new_fleet.apps[0].limits.set(DEPENDENCY, rate=f"{PERMITTED}/s", burst=1)
+        yield new_fleet
 
 
 def gaps(moments: list[int]) -> list[int]:
@@ -164,13 +164,13 @@ def assert_paced(fleet: Fleet, starts: list[int]) -> None:
 
 @pytest.mark.promise("permits-before-reservation", "rate-within-its-burst")
 @pytest.mark.full_except("sqlite-1")
-def test_partitions_with_a_refused_tenth(fleet: Fleet) -> None:
+def test_partitions_keep_the_rate_limit_when_a_tenth_gets_retry_after(fleet: Fleet) -> None:
     """A tenth is told to come back at times of its own, some while the others wait still, some long after."""
-    told = range(0, PARTITIONS, PARTITIONS // REFUSED)
-    after = {n: 1.0 + 0.1 * n for n in told}
-    fleet.refuse = {n: Retry(after=after[n]) for n in told}
-    assert len(told) == REFUSED
-    begun = fleet.loop.now_us()
+    rejected = range(0, PARTITIONS, PARTITIONS // REFUSED)
+    after = {n: 1.0 + 0.1 * n for n in rejected}
+    fleet.refuse = {n: Retry(after=after[n]) for n in rejected}
+    assert len(rejected) == REFUSED
+    started_at = fleet.loop.now_us()
     deliveries = fleet.enqueue(PARTITIONS)
     fleet.work()
 
@@ -185,26 +185,26 @@ def test_partitions_with_a_refused_tenth(fleet: Fleet) -> None:
     # The others wait for nobody: each start before their last one was a first attempt's, or a retry's that was due.
     last = max(attempts[0].started_at for attempts in history)
     before = [at for at in starts if at <= last]
-    retries = [history[n][1] for n in told]
+    retries = [history[n][1] for n in rejected]
     early = sum(1 for retry in retries if retry.started_at <= last)
     assert 0 < early < REFUSED
     assert len(before) == PARTITIONS + early
-    assert last - begun <= (PARTITIONS + early) * (GAP + SLACK // 10)
+    assert last - started_at <= (PARTITIONS + early) * (GAP + SLACK // 10)
 
     # The tenth is due when it was told, and not before; it starts as soon as the gate lets it pass.
-    due = {n: history[n][0].next_at or 0 for n in told}
-    for n in told:
-        asked = round(after[n] * SECOND)
-        assert asked <= due[n] - history[n][0].ended_at < asked + POLICY.base
+    due = {n: history[n][0].next_at or 0 for n in rejected}
+    for n in rejected:
+        retry_after_us = round(after[n] * SECOND)
+        assert retry_after_us <= due[n] - history[n][0].ended_at < retry_after_us + POLICY.base
         assert due[n] <= history[n][1].started_at
-    for before_it, start in pairwise(starts):
-        waited = [n for n in told if max(due[n], before_it + GAP) + SLACK < start <= history[n][1].started_at]
-        assert not waited, f"due, with a token to be had: {waited}"
+    for previous_start, start in pairwise(starts):
+        overdue = [n for n in rejected if max(due[n], previous_start + GAP) + SLACK < start <= history[n][1].started_at]
+        assert not overdue, f"due, with a token to be had: {overdue}"
 
 
 @pytest.mark.promise("block-on-retry-after")
 @pytest.mark.full
-def test_blocked_as_a_whole(fleet: Fleet) -> None:
+def test_blocking_retry_pauses_the_whole_destination_then_resumes_at_its_rate(fleet: Fleet) -> None:
     """One answer closes the dependency to everybody; nobody is charged, and what comes then is paced."""
     count = 60
     fleet.refuse = {n: Retry(after=30, block=True) for n in range(count)}
@@ -226,10 +226,10 @@ def test_blocked_as_a_whole(fleet: Fleet) -> None:
     fleet.work(watch)
     until = blocked[-1].blocked_until_at or 0
     history = fleet.history(deliveries)
-    charged = [attempts for attempts in history if len(attempts) > 1]
-    assert 1 <= len(charged) <= 3
-    assert all(len(attempts) == 2 for attempts in charged)
-    first = [attempts[0] for attempts in charged]
+    retried = [attempts for attempts in history if len(attempts) > 1]
+    assert 1 <= len(retried) <= 3
+    assert all(len(attempts) == 2 for attempts in retried)
+    first = [attempts[0] for attempts in retried]
     at = min(attempt.ended_at for attempt in first)
     starts = sorted(attempt.started_at for attempts in history for attempt in attempts)
     assert max(attempt.ended_at for attempt in first) + 30 * SECOND <= until
@@ -241,22 +241,24 @@ def test_blocked_as_a_whole(fleet: Fleet) -> None:
     assert after[-1] - after[0] <= (count - 1) * (GAP + SLACK // 10)
 
     # Nobody asked all the time, and when it was over they did not come in one instant.
-    for looks in fleet.looks:
-        assert sum(1 for look in looks if at + SECOND < look < until - SECOND) <= 35
-    woke = sorted(min(look for look in looks if look >= until) for looks in fleet.looks)
-    assert min(gaps(woke)) > 0
+    for claim_times in fleet.looks:
+        assert sum(1 for claim_at in claim_times if at + SECOND < claim_at < until - SECOND) <= 35
+    first_claim_times = sorted(
+        min(claim_at for claim_at in claim_times if claim_at >= until) for claim_times in fleet.looks
+    )
+    assert min(gaps(first_claim_times)) > 0
 
 
 @pytest.mark.full
-def test_a_run_is_a_function_of_its_seed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_same_seed_gives_the_same_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """What fails here fails again."""
 
-    def looks(name: str, seed: int) -> list[list[int]]:
-        with opened(f"sqlite:///{tmp_path / name}.db", seed, monkeypatch) as fleet:
+    def claim_times(name: str, seed: int) -> list[list[int]]:
+        with open_fleet(f"sqlite:///{tmp_path / name}.db", seed, monkeypatch) as fleet:
             fleet.enqueue(20)
             fleet.work()
             return fleet.looks
 
-    first = looks("first", 7)
-    assert looks("again", 7) == first
-    assert looks("other", 8) != first
+    first = claim_times("first", 7)
+    assert claim_times("again", 7) == first
+    assert claim_times("other", 8) != first

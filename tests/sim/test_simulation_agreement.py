@@ -166,7 +166,9 @@ def test_simulation_agrees_with_real_workers(
     with virtual_time(monkeypatch, seed=1) as loop, ExitStack() as stack:
         Redrive(url, clock=loop.now_us).init()
         real = RealRun(loop, stack, url, workload, policy)
-        histories = [list(real.producer.operations.attempts(one)) for one in run(loop, real.deliver_all())]
+        histories = [
+            list(real.producer.operations.attempts(delivery_id)) for delivery_id in run(loop, real.deliver_all())
+        ]
     latencies = [
         history[-1].ended_at - EPOCH_US - arrived_at
         for history, arrived_at in zip(histories, workload.arrivals, strict=True)

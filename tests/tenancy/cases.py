@@ -31,19 +31,19 @@ REASON = {"reason": "testing"}
 def cases(world, tenant):
     """Map each operation to calls, as keyword arguments, that aim at ``tenant``. Destructive calls come last."""
 
-    def each(parameter, *values, **rest):
-        return [{parameter: value, **rest} for value in values]
+    def calls_with(parameter, *values, **extra):
+        return [{parameter: value, **extra} for value in values]
 
-    def delivery(*ids, **rest):
-        return each("delivery_id", *(ids or (tenant.dead, tenant.delivered)), **rest)
+    def delivery(*ids, **extra):
+        return calls_with("delivery_id", *(ids or (tenant.dead, tenant.delivered)), **extra)
 
-    def replay(**rest):
-        return each("redrive_id", tenant.planned, tenant.running, **rest)
+    def replay(**extra):
+        return calls_with("redrive_id", tenant.planned, tenant.running, **extra)
 
-    def destination(**rest):
+    def destination(**extra):
         names = (tenant.destination, tenant.destination_name)
         owners = ({}, {"tenant": tenant.name}, {"tenant": world.own.name})
-        return [{"name": name, **owner, **rest} for name in names for owner in owners]
+        return [{"name": name, **owner, **extra} for name in names for owner in owners]
 
     def filters(kind):
         values = {
@@ -56,14 +56,14 @@ def cases(world, tenant):
 
     def searches(kind):
         cursor = tenant.dead if kind is DeliveryFilter else f"{tenant.dead}.0"
-        return [{}, *each("filters", *filters(kind)), {"after": cursor}]
+        return [{}, *calls_with("filters", *filters(kind)), {"after": cursor}]
 
-    def gate(**rest):
+    def gate(**extra):
         destinations = (Gate(GateKind.DESTINATION, name) for name in (tenant.destination, tenant.destination_name))
-        return each("gate", Gate(GateKind.TENANT, tenant.name), *destinations, **rest)
+        return calls_with("gate", Gate(GateKind.TENANT, tenant.name), *destinations, **extra)
 
-    def schedule(**rest):
-        return each("name", tenant.schedule, **rest)
+    def schedule(**extra):
+        return calls_with("name", tenant.schedule, **extra)
 
     dead_filters = [*filters(DeadLetterFilter), DeadLetterFilter(deliveries=[tenant.dead])]
     selections = [
@@ -82,16 +82,16 @@ def cases(world, tenant):
     whole_ledger, policy, sweep = [{}], [{"policy": "notes"}], [{"sweep": world.sweep}]
     ids = (tenant.destination, tenant.dead, tenant.planned)
     return {
-        "audit.list": each("filters", None, *(AuditFilter(target=target) for target in (*ids, tenant.name))),
+        "audit.list": calls_with("filters", None, *(AuditFilter(target=target) for target in (*ids, tenant.name))),
         "audit.recent_activity": [{"since": 0}],
         "audit.export": whole_ledger,
         "audit.checkpoint": whole_ledger,
         "audit.verify": whole_ledger,
-        "history.event": each("event_id", tenant.event),
-        "history.destination": each("destination_id", tenant.destination),
-        "history.dead_letters": each("destination_id", tenant.destination),
+        "history.event": calls_with("event_id", tenant.event),
+        "history.destination": calls_with("destination_id", tenant.destination),
+        "history.dead_letters": calls_with("destination_id", tenant.destination),
         "history.redrive": replay(),
-        "insight.why": each("target", tenant.dead, tenant.destination, tenant.destination_name),
+        "insight.why": calls_with("target", tenant.dead, tenant.destination, tenant.destination_name),
         "insight.explain": delivery(),
         "insight.describe_blocks": [{"found": world.app.limits.list(), "now": world.night.desk.now}],
         "insight.failing_destinations": whole_ledger,
@@ -100,7 +100,7 @@ def cases(world, tenant):
         "operations.search": searches(DeliveryFilter),
         "operations.show": delivery(),
         "operations.find_by_key": [
-            *each("text", tenant.event, tenant.event_key),
+            *calls_with("text", tenant.event, tenant.event_key),
             {"text": "E-1", "tenants": [tenant.name]},
         ],
         "operations.policy": delivery(),
@@ -112,8 +112,8 @@ def cases(world, tenant):
         "operations.progress": delivery(),
         "operations.payload_size": delivery(),
         "operations.dead_letters": searches(DeadLetterFilter),
-        "operations.dead_letter_counts": each("filters", None, *dead_filters),
-        "operations.dead_letter_errors": each("filters", None, *dead_filters),
+        "operations.dead_letter_counts": calls_with("filters", None, *dead_filters),
+        "operations.dead_letter_errors": calls_with("filters", None, *dead_filters),
         "operations.destination_names": whole_ledger,
         "operations.status": whole_ledger,
         "operations.due": whole_ledger,
@@ -122,10 +122,10 @@ def cases(world, tenant):
         "operations.retention": whole_ledger,
         "operations.verify": whole_ledger,
         "operations.naming.resolve": [*gate(), *gate(tenant=tenant.name)],
-        "operations.naming.unknown": each("filters", DeadLetterFilter(destination=f"{tenant.destination_name}x")),
+        "operations.naming.unknown": calls_with("filters", DeadLetterFilter(destination=f"{tenant.destination_name}x")),
         "operations.naming.labels": whole_ledger,
         "operations.naming.destinations": whole_ledger,
-        "operations.naming.destination_key": each("name", tenant.destination_name, tenant.destination),
+        "operations.naming.destination_key": calls_with("name", tenant.destination_name, tenant.destination),
         "operations.pausing.in_doubt": gate(paused=True),
         "operations.pausing.active_pauses": [{}, {"tenant": tenant.name}],
         "destinations.get": destination(),
@@ -133,7 +133,10 @@ def cases(world, tenant):
         "destinations.preview_removal": destination(),
         "destinations.schemas": whole_ledger,
         "plans.rules": whole_ledger,
-        "plans.preview": [*each("selection", *selections, *resends), *each("selection", selections[0], unpaused=True)],
+        "plans.preview": [
+            *calls_with("selection", *selections, *resends),
+            *calls_with("selection", selections[0], unpaused=True),
+        ],
         "plans.list": [{}, {"after": tenant.running}],
         "plans.show": replay(),
         "plans.items": replay(),
@@ -142,10 +145,12 @@ def cases(world, tenant):
         "releases.reasons": replay(),
         "releases.obstacles": replay(),
         "releases.canary": replay(),
-        "releases.watch": each("redrive_id", tenant.planned, stop=threading.Event(), wait_s=0, seen=lambda view: None),
-        "dead_letters.preview": each("selection", *selections),
-        "bulk.preview_retry": each("deliveries", *unfinished),
-        "bulk.preview_cancel": each("deliveries", *unfinished),
+        "releases.watch": calls_with(
+            "redrive_id", tenant.planned, stop=threading.Event(), wait_s=0, seen=lambda view: None
+        ),
+        "dead_letters.preview": calls_with("selection", *selections),
+        "bulk.preview_retry": calls_with("deliveries", *unfinished),
+        "bulk.preview_cancel": calls_with("deliveries", *unfinished),
         "schedules.list": whole_ledger,
         "schedules.next": schedule(),
         "schedules.timing": schedule(),
@@ -164,7 +169,7 @@ def cases(world, tenant):
         # Changes
         "operations.pausing.resume": gate(**REASON),
         "destinations.test": destination(),
-        "plans.create": each("selection", resends[0], *selections, *resends, **REASON),
+        "plans.create": calls_with("selection", resends[0], *selections, *resends, **REASON),
         "operations.pausing.pause": gate(**REASON),
         "operations.pausing.release": delivery(tenant.held, **REASON),
         "operations.pausing.hold": [*delivery(tenant.held, wait_s=1, **REASON), *delivery(tenant.held, **REASON)],
@@ -178,15 +183,15 @@ def cases(world, tenant):
         "releases.halt": replay(**REASON),
         "releases.resume": replay(attended=True, **REASON),
         "releases.halt_all": [REASON],
-        "releases.end": each("redrive_id", tenant.running, **REASON),
-        "releases.start": each("redrive_id", tenant.running),
+        "releases.end": calls_with("redrive_id", tenant.running, **REASON),
+        "releases.start": calls_with("redrive_id", tenant.running),
         "plans.reject": replay(**REASON),
-        "dead_letters.approve_discard": each("selection", *selections, **REASON),
+        "dead_letters.approve_discard": calls_with("selection", *selections, **REASON),
         "dead_letters.correct": delivery(tenant.dead, payload={"fixed": True}, doubts_settled=True, **REASON),
-        "dead_letters.discard": each("selection", *selections, **REASON),
-        "bulk.retry": each("deliveries", *unfinished, **REASON),
+        "dead_letters.discard": calls_with("selection", *selections, **REASON),
+        "bulk.retry": calls_with("deliveries", *unfinished, **REASON),
         "operations.cancel": delivery(tenant.held, **REASON),
-        "bulk.cancel": each("deliveries", *unfinished, **REASON),
+        "bulk.cancel": calls_with("deliveries", *unfinished, **REASON),
         "schedules.run": schedule(at=PAST),
         "schedules.backfill": schedule(since=PAST, until=PAST.replace(hour=3)),
         "schedules.history": [*schedule(), *schedule(before=int(PAST.replace(hour=1).timestamp()) * 1_000_000)],

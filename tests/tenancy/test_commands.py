@@ -6,7 +6,7 @@ import shlex
 import pytest
 from tests.acceptance.cleanup_rig import POLICY
 from tests.acceptance.cli_rig import ok, run
-from tests.acceptance.test_cli_remote import known
+from tests.acceptance.test_cli_remote import all_commands
 from tests.tenancy.world import leaks
 
 from redrive import Policy
@@ -112,7 +112,7 @@ def cli(request, world, tmp_path, monkeypatch):
 
 
 def test_every_command_is_classified():
-    assert COMMANDS.keys() | TESTED_BELOW | LEDGER_WIDE == known()
+    assert COMMANDS.keys() | TESTED_BELOW | LEDGER_WIDE == all_commands()
 
 
 def test_the_tenant_setting_confines_every_command(world, cli, monkeypatch):

@@ -13,11 +13,11 @@ pytestmark = pytest.mark.promise("tenant-scope")
 
 def paths(template, world):
     """Fill a route's placeholder with each of the other tenant's IDs and names."""
-    other = world.other
+    other_tenant = world.other
     targets = {
-        "deliveries": [other.dead, other.waiting, other.held],
-        "destinations": [other.destination, other.destination_name],
-        "redrives": [other.planned, other.running],
+        "deliveries": [other_tenant.dead, other_tenant.waiting, other_tenant.held],
+        "destinations": [other_tenant.destination, other_tenant.destination_name],
+        "redrives": [other_tenant.planned, other_tenant.running],
         "sweeps": [world.sweep],
     }
     if "{" not in template:
@@ -25,18 +25,18 @@ def paths(template, world):
     return [re.sub(r"{.*}", target, template) for target in targets[template.split("/")[1]]]
 
 
-def parameters(other):
+def parameters(other_tenant):
     """Return the query and form fields with which a request can name the other tenant's objects."""
     return [
-        {"tenant": other.name},
-        {"destination": other.destination},
-        {"destination": other.destination_name, "backfill": "1"},
-        {"delivery": other.dead},
-        {"delivery": other.waiting},
-        {"redrive": other.running},
-        {"q": other.event},
-        {"kind": "tenant", "name": other.name},
-        {"kind": "destination", "name": other.destination},
+        {"tenant": other_tenant.name},
+        {"destination": other_tenant.destination},
+        {"destination": other_tenant.destination_name, "backfill": "1"},
+        {"delivery": other_tenant.dead},
+        {"delivery": other_tenant.waiting},
+        {"redrive": other_tenant.running},
+        {"q": other_tenant.event},
+        {"kind": "tenant", "name": other_tenant.name},
+        {"kind": "destination", "name": other_tenant.destination},
     ]
 
 

@@ -154,11 +154,13 @@ def test_concurrent_updates_are_not_lost(any_world):
 
 def test_a_masked_url_stands_only_for_its_own_destination(world):
     destinations = world.client().destinations
-    own, other = (destinations.get(tenant.destination).settings for tenant in (world.own, world.other))
-    for url in (other.url, f"{own.url}?version=2", f"{own.url}/orders"):
+    own_settings, other_settings = (
+        destinations.get(tenant.destination).settings for tenant in (world.own, world.other)
+    )
+    for url in (other_settings.url, f"{own_settings.url}?version=2", f"{own_settings.url}/orders"):
         with pytest.raises(InvalidInput):
-            destinations.update("acme-hooks", replace(own, url=url), tenant="acme")
-    destinations.update("acme-hooks", replace(own, excerpt=5), tenant="acme")
+            destinations.update("acme-hooks", replace(own_settings, url=url), tenant="acme")
+    destinations.update("acme-hooks", replace(own_settings, excerpt=5), tenant="acme")
     assert world.app.destinations.get(world.own.destination).settings.url == world.settings.url
 
 

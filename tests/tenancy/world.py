@@ -12,7 +12,7 @@ from pathlib import Path
 
 from tests.acceptance.cleanup_rig import DUE, POLICY, Shop
 from tests.acceptance.cli_rig import receiver
-from tests.acceptance.console_rig import BUSY, OK, night
+from tests.acceptance.console_rig import BUSY, OK, console_rig
 
 from redrive import AddressPolicy, Policy
 from redrive.api import Api
@@ -146,7 +146,7 @@ class World:
 def world(place: Path | str, folder: Path) -> Iterator[World]:
     """Yield a populated ledger, and close everything that was started for it."""
     with contextlib.ExitStack() as stack:
-        ledger = stack.enter_context(night(place))
+        ledger = stack.enter_context(console_rig(place))
         yield World(ledger, folder, stack.enter_context(receiver()), stack)
 
 

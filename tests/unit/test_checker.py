@@ -21,8 +21,8 @@ from redrive.testing.evidence import EffectsLog, ProducerLog, read_lines
 
 EVENTS = {"ok": 2, "flaky": 2, "bad": 1, "hang": 1, "down": 1, "limited": 1}
 JOBS = {"plain": 1, "again": 1, "refused": 1, "ledgered": 1}
-MOST = 3
-STRANGER = identity.to_text("dlv", bytes(range(16)))
+MAX_ATTEMPTS = 3
+UNKNOWN_DELIVERY = identity.to_text("dlv", bytes(range(16)))
 Log = list[dict[str, Any]]
 
 
@@ -64,10 +64,10 @@ class Record:
 
 def _copy(source: Path, target: Path) -> Path:
     """A ledger with what is in its write-ahead log."""
-    here, there = sqlite3.connect(source), sqlite3.connect(target)
-    here.backup(there)
-    here.close()
-    there.close()
+    source_db, target_db = sqlite3.connect(source), sqlite3.connect(target)
+    source_db.backup(target_db)
+    source_db.close()
+    target_db.close()
     return target
 
 
@@ -75,19 +75,19 @@ def _copy(source: Path, target: Path) -> Path:
 def recorded(tmp_path_factory: pytest.TempPathFactory) -> Record:
     folder = tmp_path_factory.mktemp("recorded")
     with receiver(folder / "receiver", ["/run"]) as process:
-        scenario = Scenario(process.port, "/run", events=EVENTS, jobs=JOBS, max_attempts=MOST)
+        scenario = Scenario(process.port, "/run", events=EVENTS, jobs=JOBS, max_attempts=MAX_ATTEMPTS)
         # Whose turn it is first is nobody's promise: only what is answered with 200 is there when the process dies.
         first = replace(scenario, events={"ok": EVENTS["ok"]}, jobs={})
         with Rig(folder / "rig", process, first) as rig:
             rig.produce()
-            assert rig.run("work", "send.after:1", 1) == KILLED, rig.complaints()
+            assert rig.run("work", "send.after:1", 1) == KILLED, rig.stderr_tails()
             killed_at = time.time_ns() // 1000
             scenario.save(rig.folder)
             rig.produce()
             killed = _copy(rig.ledger, folder / "killed.db")
             before = _copy(rig.ledger, folder / "before.db")
             rig.finish()
-            rig.assert_sound()
+            rig.assert_consistent()
             names = {row["key"]: row["name"] for row in rig.deliveries()}
             producer = [dict(line) for line in read_lines(rig.folder / "producer.jsonl")]
             return Record(producer, rig.requests(), rig.effects(), before, killed, killed_at, rig.ledger, names)
@@ -96,9 +96,9 @@ def recorded(tmp_path_factory: pytest.TempPathFactory) -> Record:
 @pytest.fixture
 def record(recorded: Record, tmp_path: Path) -> Record:
     """The recorded run, to be tampered with."""
-    mine = copy.deepcopy(recorded)
-    mine.ledger = _copy(recorded.ledger, tmp_path / "ledger.db")
-    return mine
+    record_copy = copy.deepcopy(recorded)
+    record_copy.ledger = _copy(recorded.ledger, tmp_path / "ledger.db")
+    return record_copy
 
 
 @pytest.mark.promise("checker-checked")
@@ -120,7 +120,7 @@ def test_a_real_run_is_clean_and_counted(recorded: Record) -> None:
 
 def _lost_in_the_producers_log(r: Record) -> None:
     r.producer += [
-        {"kind": kind, "deliveries": [STRANGER], "event": None, "body_sha256": None}
+        {"kind": kind, "deliveries": [UNKNOWN_DELIVERY], "event": None, "body_sha256": None}
         for kind in ("tried", "acknowledged")
     ]
 
@@ -131,7 +131,7 @@ def _never_handed_over(r: Record) -> None:
 
 
 def _seen_and_unknown(r: Record) -> None:
-    r.requests.append({**r.request("ok-0"), "delivery": STRANGER})
+    r.requests.append({**r.request("ok-0"), "delivery": UNKNOWN_DELIVERY})
 
 
 def _before_its_reservation(r: Record) -> None:
@@ -146,7 +146,7 @@ def _without_a_reservation(r: Record) -> None:
 
 def _sent_twice_in_one_attempt(r: Record) -> None:
     r.requests.append(r.request("flaky-0"))
-    r.requests.sort(key=lambda seen: seen["at_us"])
+    r.requests.sort(key=lambda request: request["at_us"])
 
 
 def _one_attempt_too_many(r: Record) -> None:
@@ -305,15 +305,15 @@ FAULTS: list[tuple[Callable[[Record], None], str, str | None]] = [
 
 @pytest.mark.promise("duplicates-bounded", "checker-checked")
 @pytest.mark.parametrize(("fault", "rule", "key"), FAULTS, ids=[fault.__name__.strip("_") for fault, _, _ in FAULTS])
-def test_a_planted_fault_turns_exactly_its_rule_red(
+def test_planted_fault_violates_exactly_its_rule(
     record: Record, fault: Callable[[Record], None], rule: str, key: str | None
 ) -> None:
     assert record.check().ok
     fault(record)
     report = record.check()
     assert not report.ok
-    found = {(problem.rule, problem.delivery) for problem in report.problems}
-    assert found == {(rule, STRANGER if key is None else record.names[key])}, str(report)
+    violations = {(problem.rule, problem.delivery) for problem in report.problems}
+    assert violations == {(rule, UNKNOWN_DELIVERY if key is None else record.names[key])}, str(report)
     assert report.summary()[rule] >= 1
     assert f"{rule}: " in str(report)
 
@@ -327,31 +327,31 @@ def test_every_rule_but_overdue_has_a_planted_fault_above() -> None:
 
 
 @pytest.mark.promise("checker-checked")
-def test_what_was_never_worked_on_is_overdue_after_a_drain(record: Record) -> None:
+def test_unattempted_deliveries_are_overdue_after_a_drain(record: Record) -> None:
     report = check(record.producer, record.before, [], [])
     assert {problem.rule for problem in report.problems} == {"overdue"}
     assert report.summary()["overdue"] == len(record.names)
 
 
-def test_without_a_drain_only_what_is_past_its_grace_is_overdue(record: Record, tmp_path: Path) -> None:
+def test_without_a_drain_only_deliveries_past_the_grace_period_are_overdue(record: Record, tmp_path: Path) -> None:
     """As a kill left it: its one lease is open, and the logs end there."""
     record.ledger = _copy(record.killed, tmp_path / "killed.db")
-    record.requests = [seen for seen in record.requests if seen["at_us"] < record.killed_at]
+    record.requests = [request for request in record.requests if request["at_us"] < record.killed_at]
     record.effects = [step for step in record.effects if step["at_us"] < record.killed_at]
     conn = sqlite3.connect(record.ledger)
     rows = conn.execute("SELECT delivery_id FROM delivery JOIN delivery_state USING (seq) WHERE disposition < 2")
-    open_ones = {identity.to_text("dlv", raw) for (raw,) in rows}
+    open_deliveries = {identity.to_text("dlv", raw) for (raw,) in rows}
     due = "coalesce(leased_until, available_at)"
     first, last = conn.execute(f"SELECT min({due}), max({due}) FROM delivery_state WHERE disposition < 2").fetchone()
     conn.close()
-    assert record.names["ok-0"] in open_ones
+    assert record.names["ok-0"] in open_deliveries
     # Set the clock from the due times, because recording the run can itself take longer than the grace period.
     record.write(f"UPDATE clock SET now = {first} + 4000000 + 0 * :seq", "ok-0")
     assert record.check(drained=False).ok, record.check(drained=False)
     record.write(f"UPDATE clock SET now = {last} + 6000000 + 0 * :seq", "ok-0")
     report = record.check(drained=False)
     assert {problem.rule for problem in report.problems} == {"overdue"}
-    assert {problem.delivery for problem in report.problems} == open_ones
+    assert {problem.delivery for problem in report.problems} == open_deliveries
     assert record.check(drained=False, grace_s=60).ok
 
 
@@ -367,17 +367,17 @@ def test_a_second_success_is_explained_by_an_attempt_recorded_unknown(record: Re
     assert report.counts["duplicates_explained"] == before + 1
 
 
-def test_jobs_are_not_held_to_an_oracle_that_did_not_watch_them(record: Record) -> None:
+def test_jobs_are_not_checked_without_an_effects_log(record: Record) -> None:
     report = check(record.producer, record.ledger, record.requests)
     assert report.ok, report
     assert report.counts["handler_calls"] == 0
 
 
-def test_what_was_tried_and_never_acknowledged_may_be_there_or_not(record: Record) -> None:
+def test_unacknowledged_enqueue_may_or_may_not_be_in_the_ledger(record: Record) -> None:
     name = record.names["plain-0"]
     record.producer = [
         line for line in record.producer if line["kind"] == "tried" or name not in line["deliveries"]
-    ] + [{"kind": "tried", "deliveries": [STRANGER], "event": None}]
+    ] + [{"kind": "tried", "deliveries": [UNKNOWN_DELIVERY], "event": None}]
     report = record.check()
     assert report.ok, report
     assert report.counts["unacknowledged"] == 1

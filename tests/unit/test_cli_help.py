@@ -36,11 +36,15 @@ def test_help_groups_every_command_by_task() -> None:
 def test_every_command_option_and_argument_has_help() -> None:
     for path, command in COMMANDS.items():
         assert command.help, path
-        assert [one.name for one in command.params if not one.hidden and " " not in (one.help or "")] == [], path
+        assert [
+            parameter.name for parameter in command.params if not parameter.hidden and " " not in (parameter.help or "")
+        ] == [], path
 
 
 def test_the_main_commands_have_examples_and_all_examples_parse() -> None:
-    examples = {path: one.help.split("Example: ")[1] for path, one in COMMANDS.items() if "Example: " in one.help}
+    examples = {
+        path: command.help.split("Example: ")[1] for path, command in COMMANDS.items() if "Example: " in command.help
+    }
     assert {f"redrive {name}" for name in ("init", "up", "worker", "enqueue", "publish", "replay")} <= examples.keys()
     for path, example in examples.items():
         assert example.startswith(path)

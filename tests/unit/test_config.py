@@ -71,12 +71,12 @@ def toml(name: str, text: str, value: Any) -> str:
     return f'{name} = "{text}"\n'
 
 
-def test_retention_is_a_table_in_a_file_and_nothing_else_is(tmp_path: Path) -> None:
+def test_retention_is_read_from_a_file_table_or_a_variable(tmp_path: Path) -> None:
     (tmp_path / "redrive.toml").write_text('[retention]\ndelivered = "90d"\nidentity = "forever"\n')
-    found = load(environ={}, cwd=tmp_path)
-    assert found.retention == RetentionRules(delivered=90 * DAY, identity=None)
-    shown = {name: value for name, value, _ in found.items()}["retention"]
-    assert RetentionRules.parse(shown) == found.retention
+    settings = load(environ={}, cwd=tmp_path)
+    assert settings.retention == RetentionRules(delivered=90 * DAY, identity=None)
+    displayed = {name: value for name, value, _ in settings.items()}["retention"]
+    assert RetentionRules.parse(displayed) == settings.retention
     assert load(environ={"REDRIVE_RETENTION": "no_op=7d"}, cwd=tmp_path).retention == RetentionRules(no_op=7 * DAY)
     (tmp_path / "redrive.toml").write_text('[retention]\ndelivered = "90d"\nidentity = "1d"\n')
     with pytest.raises(ConfigError, match=r"redrive\.toml: retention: identity .*least 90d"):
@@ -86,17 +86,17 @@ def test_retention_is_a_table_in_a_file_and_nothing_else_is(tmp_path: Path) -> N
 def test_recovery_rules_are_a_table_and_shown_as_a_sentence(tmp_path: Path) -> None:
     table = '[recovery]\napprove_over = 10\ngood_for = "1h"\noperator = { deliveries = 50, rate = "2/s" }\n'
     (tmp_path / "redrive.toml").write_text(table)
-    found = load(environ={}, cwd=tmp_path)
+    settings = load(environ={}, cwd=tmp_path)
     assert mentions(
-        {name: value for name, value, _ in found.items()}["recovery"],
+        {name: value for name, value, _ in settings.items()}["recovery"],
         "10 without",
         "operator 50 at 2/s",
         "approver 100,000 at 100/s",
         "60 min",
     )
-    for wrong, said in (("approve_ower = 1", "did you mean approve_over"), ("proof_for = 3", "causes")):
-        (tmp_path / "redrive.toml").write_text(f"[recovery]\n{wrong}\n")
-        with pytest.raises(ConfigError, match=said):
+    for invalid_line, pattern in (("approve_ower = 1", "did you mean approve_over"), ("proof_for = 3", "causes")):
+        (tmp_path / "redrive.toml").write_text(f"[recovery]\n{invalid_line}\n")
+        with pytest.raises(ConfigError, match=pattern):
             load(environ={}, cwd=tmp_path)
 
 
@@ -106,22 +106,22 @@ def test_every_setting_has_a_row_in_the_table() -> None:
 
 @pytest.mark.promise("cli-precedence")
 @pytest.mark.parametrize("name", VALUES)
-def test_each_layer_beats_the_next(name: str, tmp_path: Path) -> None:
+def test_each_layer_overrides_the_next(name: str, tmp_path: Path) -> None:
     """All five layers say something; take the first away, and the next one counts, down to the default."""
-    flag, env, profile, own, project = VALUES[name]
+    flag, env, profile, toml_value, project = VALUES[name]
     flags: dict[str, Any] = {name: flag[0]}
     environ = {env_of(name): env[0]}
-    top = toml(name, *own)
+    top = toml(name, *toml_value)
     table = f"[profile.prod]\n{toml(name, *profile)}"
     (tmp_path / "pyproject.toml").write_text(f"[tool.redrive]\n{toml(name, *project)}")
 
-    def settings(chosen: str | None = None) -> Settings:
-        return load(flags, environ=environ, cwd=tmp_path, profile=chosen)
+    def settings(profile_name: str | None = None) -> Settings:
+        return load(flags, environ=environ, cwd=tmp_path, profile=profile_name)
 
-    def check(found: Settings, value: Any, origin: str) -> None:
-        assert getattr(found, name) == value
-        assert found.origin(name) == origin
-        assert found.is_set(name) is (origin != DEFAULT)
+    def check(loaded: Settings, value: Any, origin: str) -> None:
+        assert getattr(loaded, name) == value
+        assert loaded.origin(name) == origin
+        assert loaded.is_set(name) is (origin != DEFAULT)
 
     (tmp_path / "redrive.toml").write_text(top + table)
     check(settings("prod"), flag[1], f"flag {flag_of(name)}")
@@ -129,45 +129,52 @@ def test_each_layer_beats_the_next(name: str, tmp_path: Path) -> None:
     check(settings("prod"), env[1], f"env {env_of(name)}")
     environ.clear()
     check(settings("prod"), profile[1], "redrive.toml [profile.prod]")
-    check(settings(), own[1], "redrive.toml")
+    check(settings(), toml_value[1], "redrive.toml")
     (tmp_path / "redrive.toml").unlink()
     check(settings(), project[1], "pyproject.toml [tool.redrive]")
     (tmp_path / "pyproject.toml").unlink()
     check(settings(), getattr(Settings(), name), DEFAULT)
 
 
-def test_a_profile_of_one_file_lies_under_the_other_file(tmp_path: Path) -> None:
+def test_redrive_toml_overrides_a_pyproject_profile(tmp_path: Path) -> None:
     (tmp_path / "redrive.toml").write_text("slots = 1\n")
     (tmp_path / "pyproject.toml").write_text(
         "[tool.redrive]\nslots = 3\n[tool.redrive.profile.p]\nslots = 2\npoll = 1\n"
     )
-    found = load(environ={"REDRIVE_PROFILE": "p"}, cwd=tmp_path)
-    assert (found.slots, found.poll) == (1, 1.0)
-    assert found.origin("poll") == "pyproject.toml [tool.redrive.profile.p]"
+    settings = load(environ={"REDRIVE_PROFILE": "p"}, cwd=tmp_path)
+    assert (settings.slots, settings.poll) == (1, 1.0)
+    assert settings.origin("poll") == "pyproject.toml [tool.redrive.profile.p]"
 
 
 @pytest.mark.promise("cli-precedence")
 def test_layers_merge_by_setting(tmp_path: Path) -> None:
     """What a layer does not mention is unset there: a flag for one setting resets no other."""
     (tmp_path / "redrive.toml").write_text('slots = 7\nlease = 9.5\n[profile.p]\ntenant = "acme"\n')
-    found = load({"poll": 2.0, "reap": None}, environ={"REDRIVE_THREADS": "4"}, cwd=tmp_path, profile="p")
-    assert (found.slots, found.lease, found.tenant, found.poll, found.threads, found.reap) == (7, 9.5, "acme", 2, 4, 1)
+    settings = load({"poll": 2.0, "reap": None}, environ={"REDRIVE_THREADS": "4"}, cwd=tmp_path, profile="p")
+    assert (settings.slots, settings.lease, settings.tenant, settings.poll, settings.threads, settings.reap) == (
+        7,
+        9.5,
+        "acme",
+        2,
+        4,
+        1,
+    )
 
 
 @pytest.mark.promise("cli-precedence")
 @pytest.mark.parametrize("value", [False, 0])
-def test_a_falsy_value_is_a_value(tmp_path: Path, value: object) -> None:
+def test_falsy_flag_overrides_the_file(tmp_path: Path, value: object) -> None:
     (tmp_path / "redrive.toml").write_text("allow_http = true\ndrain = 5\n")
     name = "allow_http" if value is False else "drain"
     assert getattr(load({name: value}, environ={}, cwd=tmp_path), name) == value
 
 
 def test_an_empty_variable_is_unset(tmp_path: Path) -> None:
-    found = load(environ={"REDRIVE_SLOTS": "", "REDRIVE_APP": ""}, cwd=tmp_path)
-    assert (found.slots, found.app) == (100, None)
+    settings = load(environ={"REDRIVE_SLOTS": "", "REDRIVE_APP": ""}, cwd=tmp_path)
+    assert (settings.slots, settings.app) == (100, None)
 
 
-def test_config_names_the_file_instead(tmp_path: Path) -> None:
+def test_config_option_selects_another_file(tmp_path: Path) -> None:
     (tmp_path / "redrive.toml").write_text("slots = 1\n")
     (tmp_path / "other.toml").write_text("slots = 2\n")
     assert load(environ={}, cwd=tmp_path, config="other.toml").slots == 2
@@ -185,7 +192,7 @@ def test_only_the_working_directory_is_read(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "meant"),
+    ("name", "suggestion"),
     [
         ("slot", "slots"),
         ("max-payload", "max_payload"),
@@ -199,8 +206,10 @@ def test_only_the_working_directory_is_read(tmp_path: Path) -> None:
         ("allowed_port", "allowed_ports"),
     ],
 )
-def test_unknown_settings_name_the_place_and_the_nearest(tmp_path: Path, name: str, meant: str) -> None:
-    for file, head, where in (
+def test_unknown_setting_error_names_its_location_and_the_closest_match(
+    tmp_path: Path, name: str, suggestion: str
+) -> None:
+    for file, head, location in (
         ("redrive.toml", "", "redrive.toml: "),
         ("redrive.toml", "[profile.idle]\n", "redrive.toml [profile.idle]: "),
         ("pyproject.toml", "[tool.redrive]\n", "pyproject.toml [tool.redrive]: "),
@@ -210,8 +219,8 @@ def test_unknown_settings_name_the_place_and_the_nearest(tmp_path: Path, name: s
         with pytest.raises(ConfigError) as caught:
             load(environ={}, cwd=tmp_path)
         path.unlink()
-        assert caught.value.message == f"{where}{name!r} is not a setting"
-        assert caught.value.hint == f"did you mean {meant}?"
+        assert caught.value.message == f"{location}{name!r} is not a setting"
+        assert caught.value.hint == f"did you mean {suggestion}?"
         assert caught.value.exit_status == 2
 
 
@@ -233,7 +242,7 @@ def test_variables_that_hold_secrets_are_not_settings(tmp_path: Path) -> None:
 
 @pytest.mark.promise("bad-policy")
 @pytest.mark.parametrize(
-    ("name", "value", "says"),
+    ("name", "value", "expected"),
     [
         ("slots", "many", "must be a whole number"),
         ("slots", "1.5", "must be a whole number"),
@@ -272,26 +281,26 @@ def test_variables_that_hold_secrets_are_not_settings(tmp_path: Path) -> None:
         ("ledger", "sqlite:///:memory:", ":memory:"),
     ],
 )
-def test_malformed_values_name_the_place_and_are_never_repeated(
-    tmp_path: Path, name: str, value: str, says: str
+def test_malformed_value_error_names_its_source_but_not_the_value(
+    tmp_path: Path, name: str, value: str, expected: str
 ) -> None:
     with pytest.raises(ConfigError) as caught:
         load(environ={env_of(name): value}, cwd=tmp_path)
     message = str(caught.value)
     assert message.startswith(f"env {env_of(name)}: ")
-    assert says in message
+    assert expected in message
     assert "hunter2" not in message + str(caught.value.hint)
     assert caught.value.param == name
 
 
-def test_a_mistake_that_another_layer_hides_is_still_one(tmp_path: Path) -> None:
+def test_invalid_value_is_an_error_even_if_overridden(tmp_path: Path) -> None:
     (tmp_path / "redrive.toml").write_text("slots = true\n")
     with pytest.raises(ConfigError, match=r"^redrive\.toml: slots .*whole number$"):
         load({"slots": "5"}, environ={}, cwd=tmp_path)
 
 
 @pytest.mark.parametrize(
-    ("text", "says"),
+    ("text", "expected"),
     [
         ("slots = ", "redrive.toml is not valid TOML"),
         ("slots = '5'\n", "slots must be a whole number"),
@@ -303,11 +312,11 @@ def test_a_mistake_that_another_layer_hides_is_still_one(tmp_path: Path) -> None
         ("ledger = 5\n", "ledger must be text"),
     ],
 )
-def test_files_are_read_strictly(tmp_path: Path, text: str, says: str) -> None:
+def test_files_are_read_strictly(tmp_path: Path, text: str, expected: str) -> None:
     (tmp_path / "redrive.toml").write_text(text)
     with pytest.raises(ConfigError) as caught:
         load(environ={}, cwd=tmp_path)
-    assert says in str(caught.value)
+    assert expected in str(caught.value)
 
 
 def test_files_that_cannot_be_read(tmp_path: Path) -> None:
@@ -322,7 +331,7 @@ def test_files_that_cannot_be_read(tmp_path: Path) -> None:
         load(environ={}, cwd=tmp_path)
 
 
-def test_a_link_to_nothing_is_not_taken_for_no_file(tmp_path: Path) -> None:
+def test_dangling_symlink_is_an_error_only_for_redrive_toml(tmp_path: Path) -> None:
     (tmp_path / "pyproject.toml").symlink_to("elsewhere/pyproject.toml")
     assert load(environ={}, cwd=tmp_path) == Settings(), "that file is for other programs, too"
     (tmp_path / "redrive.toml").symlink_to("unmounted/settings.toml")
@@ -331,15 +340,23 @@ def test_a_link_to_nothing_is_not_taken_for_no_file(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("files-as-people-save-them")
-def test_variables_from_a_file_that_windows_saved(tmp_path: Path) -> None:
+def test_trailing_carriage_return_in_variables_is_ignored(tmp_path: Path) -> None:
     (tmp_path / "other.toml").write_text("[profile.prod]\nslots = 7\n")
-    said = {"ledger": "sqlite:///a.db", "tenant": "acme", "allow_http": "true", "drain": "", "config": "other.toml"}
-    settings = load(environ={env_of(name): f"{value}\r" for name, value in said.items()}, cwd=tmp_path, profile="prod")
+    variables = {
+        "ledger": "sqlite:///a.db",
+        "tenant": "acme",
+        "allow_http": "true",
+        "drain": "",
+        "config": "other.toml",
+    }
+    settings = load(
+        environ={env_of(name): f"{value}\r" for name, value in variables.items()}, cwd=tmp_path, profile="prod"
+    )
     assert (settings.ledger, settings.tenant, settings.allow_http) == ("sqlite:///a.db", "acme", True)
     assert (settings.drain, settings.slots) == (Settings().drain, 7)
 
 
-def test_a_ledgers_file_has_no_control_character_in_its_name(tmp_path: Path) -> None:
+def test_sqlite_path_with_a_control_character_is_refused(tmp_path: Path) -> None:
     for url in ("sqlite:///redrive.db\r", "sqlite:///redrive.db%0D", "sqlite:///a\tb.db"):
         with pytest.raises(ConfigError, match="control character"):
             load({"ledger": url}, environ={}, cwd=tmp_path)
@@ -349,7 +366,7 @@ TABLES_WITH = {
     "limits.all": ["rate", "burst", "concurrency", "weight", "max_waiting", "when_full"],
     "breaker": ["enabled", "share", "volume", "window", "disable_after"],
     "retention": ["delivered"],
-    "recovery": [each.name for each in fields(RecoveryRules)],
+    "recovery": [field.name for field in fields(RecoveryRules)],
     "schedules.nightly": ["cron", "timezone", "handler", "payload", "tenant", "catch_up", "overlap", "jitter"],
     "cleanup.notes": list(CLEANUP_OPTIONS),
     "queues.orders": ["kind", "url", "queue", "policy", "timeout", "import", "max_message"],
@@ -359,21 +376,21 @@ REQUIRED = {"schedules.nightly": {"cron": '"0 2 * * *"'}, "cleanup.notes": POLIC
 
 
 @pytest.mark.parametrize("table", TABLES_WITH)
-def test_a_value_of_another_type_is_a_mistake_with_a_place(tmp_path: Path, table: str) -> None:
+def test_wrong_type_in_a_table_is_reported_with_the_file_name(tmp_path: Path, table: str) -> None:
     for option in TABLES_WITH[table]:
         for value in ("[]", '["x"]', '[["name", "mail"]]', "{ a = [] }", "[{ a = 1 }]", "nan", "2026-12-01", "-1"):
             lines = {**REQUIRED.get(table, {}), option: value}
-            text = f"[{table}]\n" + "".join(f"{name} = {given}\n" for name, given in lines.items())
+            text = f"[{table}]\n" + "".join(f"{name} = {option_value}\n" for name, option_value in lines.items())
             (tmp_path / "redrive.toml").write_text(text)
-            said = None
+            message = None
             try:
                 load(environ={}, cwd=tmp_path)
             except ConfigError as exc:
-                said = exc.message
-            assert said is None or said.startswith("redrive.toml: "), text
+                message = exc.message
+            assert message is None or message.startswith("redrive.toml: "), text
 
 
-def test_a_profile_that_no_file_has(tmp_path: Path) -> None:
+def test_unknown_profile_is_an_error(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="no profiles"):
         load(environ={}, cwd=tmp_path, profile="prod")
     (tmp_path / "redrive.toml").write_text("[profile.production]\nslots = 1\n")
@@ -385,7 +402,7 @@ def test_a_profile_that_no_file_has(tmp_path: Path) -> None:
 # What the settings become.
 
 
-def test_the_defaults_are_the_workers_and_the_guards_own() -> None:
+def test_defaults_match_worker_settings_and_address_policy() -> None:
     settings = load(environ={}, cwd=Path("/"))
     assert settings.worker() == WorkerSettings()
     assert settings.addresses() == AddressPolicy()
@@ -393,7 +410,7 @@ def test_the_defaults_are_the_workers_and_the_guards_own() -> None:
     assert "@" in settings.actor
 
 
-def test_what_is_set_lies_over_an_applications_own() -> None:
+def test_explicit_settings_override_the_applications_values() -> None:
     settings = load({"slots": "3", "allowed_ports": ["8080"]}, environ={}, cwd=Path("/"))
     assert settings.worker(WorkerSettings(slots=50, lease_s=7)) == WorkerSettings(slots=3, lease_s=7)
     base = AddressPolicy.build(["10.0.0.0/8"], [443], True)
@@ -401,14 +418,14 @@ def test_what_is_set_lies_over_an_applications_own() -> None:
 
 
 @pytest.mark.promise("worker-claims-free-slots")
-def test_there_is_a_thread_for_each_slot_unless_a_layer_says_otherwise(tmp_path: Path) -> None:
-    shown = {name: (value, origin) for name, value, origin in load(environ={}, cwd=tmp_path).items()}
-    assert shown["threads"] == ("slots", DEFAULT)
+def test_threads_default_to_the_number_of_slots(tmp_path: Path) -> None:
+    displayed = {name: (value, origin) for name, value, origin in load(environ={}, cwd=tmp_path).items()}
+    assert displayed["threads"] == ("slots", DEFAULT)
     assert load({"slots": "9"}, environ={}, cwd=tmp_path).worker().thread_limit == 9
     (tmp_path / "redrive.toml").write_text("threads = 4\n")
     assert load({"slots": "9"}, environ={}, cwd=tmp_path).worker().thread_limit == 4
-    back = load({"threads": "slots"}, environ={}, cwd=tmp_path)
-    assert (back.threads, back.worker(WorkerSettings(slots=6, threads=2)).thread_limit) == (None, 6)
+    reset_settings = load({"threads": "slots"}, environ={}, cwd=tmp_path)
+    assert (reset_settings.threads, reset_settings.worker(WorkerSettings(slots=6, threads=2)).thread_limit) == (None, 6)
     with pytest.raises(ConfigError, match=r"a whole number.*slots"):
         load({"threads": "many"}, environ={}, cwd=tmp_path)
 
@@ -418,7 +435,7 @@ def test_repeated_flags_and_commas_are_one_list() -> None:
     assert load(flags, environ={}, cwd=Path("/")).allowed_ports == (443, 8080, 8081)
 
 
-def test_settings_do_not_change(tmp_path: Path) -> None:
+def test_settings_are_immutable(tmp_path: Path) -> None:
     settings = load(environ={}, cwd=tmp_path)
     changed = settings.with_value("ledger", "sqlite:///x.db", "app shop:app")
     assert (changed.ledger, changed.origin("ledger")) == ("sqlite:///x.db", "app shop:app")
@@ -427,29 +444,29 @@ def test_settings_do_not_change(tmp_path: Path) -> None:
         changed.origins["slots"] = "x"  # type: ignore[index]
 
 
-def test_flags_and_variables_are_spelt_one_way() -> None:
+def test_flag_and_variable_names_are_derived_and_unique() -> None:
     assert [flag_of(n) for n in ("ledger", "max_payload")] == ["--ledger", "--max-payload"]
     assert len({*map(env_of, NAMES), *map(flag_of, NAMES)}) == 2 * len(NAMES)
     assert list(itertools.islice((name for name, _, _ in Settings().items()), 2)) == ["ledger", "environment"]
 
 
-def test_limits_and_breaker_are_tables_of_a_file_alone(tmp_path: Path) -> None:
+def test_limits_and_breaker_can_only_be_set_in_a_file(tmp_path: Path) -> None:
     (tmp_path / "redrive.toml").write_text(
         '[limits.all]\nrate = "500/s"\n[limits.tenant.acme]\nweight = 3\nmax_waiting = 10\nwhen_full = "flag"\n'
         '[limits.handler.mail]\nconcurrency = 5\n[breaker]\nshare = 0.5\nopen_for = "1m"\ndisable_after = "never"\n'
         '[profile.p.limits.all]\nrate = "1/s"\nburst = 1\n'
     )
-    found = load(environ={}, cwd=tmp_path)
-    assert found.limits == {
+    settings = load(environ={}, cwd=tmp_path)
+    assert settings.limits == {
         Gate(GateKind.ALL): Limit(Rate(500, 1_000_000)),
         Gate(GateKind.TENANT, "acme"): Limit(weight=3, max_waiting=10, when_full=WhenFull.FLAG),
         Gate(GateKind.HANDLER, "mail"): Limit(concurrency=5),
     }
-    assert found.breaker == BreakerRules(share=0.5, open_us=60_000_000, disable_us=None)
-    assert found.worker().breaker == found.breaker
-    assert mentions(told(found.breaker), "50%", "50 attempts", "30 s", "1 min to 10 min", "never", "1 h")
-    shown = {name: value for name, value, _ in found.items()}
-    assert shown["limits"] == (
+    assert settings.breaker == BreakerRules(share=0.5, open_us=60_000_000, disable_us=None)
+    assert settings.worker().breaker == settings.breaker
+    assert mentions(told(settings.breaker), "50%", "50 attempts", "30 s", "1 min to 10 min", "never", "1 h")
+    displayed = {name: value for name, value, _ in settings.items()}
+    assert displayed["limits"] == (
         "everything: 500/s, burst 50; tenant acme: weight 3, at most 10 waiting, then flag; "
         "handler mail: at most 5 at once"
     )
@@ -475,7 +492,9 @@ def test_limits_and_breaker_are_tables_of_a_file_alone(tmp_path: Path) -> None:
         ('[breaker]\nenabled = "no"', "breaker.enabled", None),
     ],
 )
-def test_a_wrong_limit_says_where_and_what_to_do(tmp_path: Path, text: str, message: str, hint: str | None) -> None:
+def test_invalid_limit_error_names_the_file_and_the_fix(
+    tmp_path: Path, text: str, message: str, hint: str | None
+) -> None:
     (tmp_path / "redrive.toml").write_text(text)
     with pytest.raises(ConfigError, match=re.escape(message)) as caught:
         load(environ={}, cwd=tmp_path)
@@ -498,22 +517,22 @@ def test_schedules_are_a_table_of_a_file(tmp_path: Path) -> None:
         catch_up = "skip"
         """
     )
-    found = load(environ={}, cwd=tmp_path)
-    assert found.schedules is not None
-    report, pulse = found.schedules.values()
+    settings = load(environ={}, cwd=tmp_path)
+    assert settings.schedules is not None
+    report, pulse = settings.schedules.values()
     assert (report.handler, str(report.timing), report.payload) == (
         "report",
         "0 2 * * * Europe/Berlin",
         {"format": "pdf"},
     )
     assert (pulse.name, pulse.handler, pulse.catch_up) == ("pulse", "beat", "skip")
-    shown = {name: value for name, value, _ in found.items()}["schedules"]
-    assert shown == "report: 0 2 * * * Europe/Berlin; pulse: every 15m"
+    displayed = {name: value for name, value, _ in settings.items()}["schedules"]
+    assert displayed == "report: 0 2 * * * Europe/Berlin; pulse: every 15m"
 
 
 @pytest.mark.promise("schedule-settings")
 @pytest.mark.parametrize(
-    ("line", "said"),
+    ("line", "pattern"),
     [
         ('cron = "0 0 30 2 *"', r"schedules\.s: 0 0 30 2 \* is never due"),
         ('cron = "0 25 * * *"', r"schedules\.s: .*hour.*'25'.* 0 .* 23"),
@@ -528,9 +547,9 @@ def test_schedules_are_a_table_of_a_file(tmp_path: Path) -> None:
         ("cron = 5", "cron must be text"),
     ],
 )
-def test_a_schedule_that_cannot_be_is_refused_with_its_place(tmp_path: Path, line: str, said: str) -> None:
+def test_invalid_schedule_is_refused_with_its_location(tmp_path: Path, line: str, pattern: str) -> None:
     (tmp_path / "redrive.toml").write_text(f"[schedules.s]\n{line}\n")
-    with pytest.raises(ConfigError, match=said):
+    with pytest.raises(ConfigError, match=pattern):
         load(environ={}, cwd=tmp_path)
 
 

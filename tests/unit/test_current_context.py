@@ -9,26 +9,28 @@ from redrive.testing import Sandbox
 
 
 def test_concurrent_jobs_each_see_their_own_context():
-    app, seen = Redrive(), []
+    app, context_matches = Redrive(), []
 
     @app.handler("sync")
     def in_thread(ctx, payload):
-        seen.append(current_context() is ctx)
+        context_matches.append(current_context() is ctx)
 
     @app.handler("async")
     async def on_loop(ctx, payload):
         await asyncio.sleep(0)
-        seen.append(current_context() is ctx)
+        context_matches.append(current_context() is ctx)
 
     with Sandbox(app) as box:
         for key, name in enumerate(["sync", "async"] * 3):
             app.enqueue(name, key=key)
         box.drain()
-    assert seen == [True] * 6
+    assert context_matches == [True] * 6
     assert current_context() is None
 
 
-@pytest.mark.parametrize("function", [lambda user_id: None, lambda a, b, c: None, lambda a, b, *, c: None])
+@pytest.mark.parametrize(
+    "function", [lambda user_id: None, lambda ctx, payload, extra: None, lambda ctx, payload, *, extra: None]
+)
 def test_a_handler_with_an_impossible_signature_is_reported_at_registration(function):
     with pytest.warns(RuntimeWarning, match="@app.task") as caught:
         Redrive().handler("broken")(function)

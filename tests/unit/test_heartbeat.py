@@ -17,7 +17,7 @@ LEASE_S = 30.0
 
 
 class Fleet:
-    """Workers that each hold one lease of one ledger, by a clock that only :meth:`pass_` moves.
+    """Workers that each hold one lease of one ledger, by a clock that only :meth:`advance` moves.
 
     ``ahead`` is how far the ledger's clock has been set forward, ``late`` how many seconds each beat takes. ``there``
     has when somebody was at the ledger: that and more is on the register of workers.
@@ -32,7 +32,7 @@ class Fleet:
         self.late = late
         self.there = [self.time()]
         self.until = [self.time() + LEASE_S] * len(phases)
-        self.hearts = [self.begin(one) for one in range(len(phases))]
+        self.hearts = [self.begin(worker_index) for worker_index in range(len(phases))]
         self.next = [self.now + phase * LEASE_S / 3 for phase in phases]
 
     def time(self) -> float:
@@ -42,8 +42,10 @@ class Fleet:
     def time_us(self) -> int:
         return round(self.time() * 1e6)
 
-    def begin(self, one: int) -> Heartbeat:
-        return Heartbeat(lambda _: self.extend(one), list, LEASE_S, random=lambda: self.u, ledger_time=self.time_us)
+    def begin(self, worker_index: int) -> Heartbeat:
+        return Heartbeat(
+            lambda _: self.extend(worker_index), list, LEASE_S, random=lambda: self.u, ledger_time=self.time_us
+        )
 
     def join(self) -> None:
         """Another worker starts, and holds nothing."""
@@ -52,29 +54,33 @@ class Fleet:
         self.hearts.append(self.begin(len(self.hearts)))
         self.next.append(self.now + LEASE_S / 3)
 
-    def proves_loss(self, one: Heartbeat) -> bool:
-        return one.proves_loss(self.time_us())
+    def proves_loss(self, heart: Heartbeat) -> bool:
+        return heart.proves_loss(self.time_us())
 
-    def lost_by(self, one: Heartbeat) -> float:
+    def lost_by(self, heart: Heartbeat) -> float:
         """By when a lease must have run out for this worker to end it now, as ``reap`` in the ledger has it."""
-        by = one.lost_by(self.time_us())
-        return self.time() if by == self.time_us() else max((at for at in self.there if at <= by / 1e6), default=0.0)
+        cutoff_us = heart.lost_by(self.time_us())
+        return (
+            self.time()
+            if cutoff_us == self.time_us()
+            else max((at for at in self.there if at <= cutoff_us / 1e6), default=0.0)
+        )
 
-    def extend(self, one: int) -> RenewalResult:
+    def extend(self, worker_index: int) -> RenewalResult:
         if not self.up:
             raise LedgerUnavailable("away")
         self.there.append(self.time())
-        self.until[one] = max(self.until[one], self.time() + LEASE_S)
+        self.until[worker_index] = max(self.until[worker_index], self.time() + LEASE_S)
         return RenewalResult(set())
 
-    def pass_(self, seconds: float) -> None:
+    def advance(self, seconds: float) -> None:
         end = self.now + seconds
         while (at := min(self.next)) < end:
             self.now = at
             self.look()
-            one = self.next.index(at)
-            self.hearts[one].turn()
-            self.next[one] = self.now + self.hearts[one].pause() + self.late
+            worker_index = self.next.index(at)
+            self.hearts[worker_index].turn()
+            self.next[worker_index] = self.now + self.hearts[worker_index].pause() + self.late
         self.now = end
 
     def look(self) -> None:
@@ -97,16 +103,16 @@ def test_after_an_outage_of_any_length_no_live_workers_lease_is_reaped(
 ) -> None:
     with pytest.MonkeyPatch.context() as patch:
         fleet = Fleet(patch, phases, u, late)
-        fleet.pass_(before + LEASE_S / 2)
+        fleet.advance(before + LEASE_S / 2)
         assert all(map(fleet.proves_loss, fleet.hearts))
         fleet.up = False
-        fleet.pass_(outage)
+        fleet.advance(outage)
         fleet.up = True
         fleet.join()
         fleet.look()
-        fleet.pass_(LEASE_S)
+        fleet.advance(LEASE_S)
         assert min(fleet.until) > fleet.time()
-        assert all(one.healthy for one in fleet.hearts)
+        assert all(heart.healthy for heart in fleet.hearts)
         assert all(map(fleet.proves_loss, fleet.hearts)), "and what lost workers left behind is"
 
 
@@ -117,18 +123,18 @@ def test_after_an_outage_of_any_length_no_live_workers_lease_is_reaped(
     steps=st.lists(st.tuples(st.floats(0, 200), st.floats(0, 20)), min_size=1, max_size=4),
     late=st.floats(0, 2),
 )
-def test_a_ledger_clock_that_is_set_forward_costs_no_live_worker_its_lease(
+def test_ledger_clock_jumping_forward_does_not_reap_live_leases(
     phases: list[float], before: float, steps: list[tuple[float, float]], late: float
 ) -> None:
     with pytest.MonkeyPatch.context() as patch:
         fleet = Fleet(patch, phases, late=late)
-        fleet.pass_(before + LEASE_S / 2)
-        for ahead, then in steps:
+        fleet.advance(before + LEASE_S / 2)
+        for ahead, elapsed_s in steps:
             fleet.ahead += ahead
             fleet.look()
-            fleet.pass_(then)
+            fleet.advance(elapsed_s)
             fleet.look()
-        fleet.pass_(LEASE_S)
+        fleet.advance(LEASE_S)
         assert min(fleet.until) > fleet.time()
         assert all(map(fleet.proves_loss, fleet.hearts)), "and what lost workers left behind is"
 
@@ -142,64 +148,64 @@ def test_a_ledger_clock_that_is_set_forward_costs_no_live_worker_its_lease(
     starts=st.lists(st.floats(0, 20), min_size=1, max_size=6),
     late=st.floats(0, 2),
 )
-def test_workers_that_start_one_after_the_other_take_nothing_from_those_that_live(
+def test_newly_started_workers_do_not_reap_live_leases(
     phases: list[float], before: float, outage: float, ahead: float, starts: list[float], late: float
 ) -> None:
     """Each goes on from those before it, who may all have started after the outage, or after the clock was set."""
     with pytest.MonkeyPatch.context() as patch:
         fleet = Fleet(patch, phases, late=late)
-        fleet.pass_(before + LEASE_S / 2)
+        fleet.advance(before + LEASE_S / 2)
         fleet.up = False
-        fleet.pass_(outage)
+        fleet.advance(outage)
         fleet.ahead += ahead
         fleet.up = True
         for pause in starts:
             fleet.join()
             fleet.look()
-            fleet.pass_(pause)
+            fleet.advance(pause)
             fleet.look()
 
 
 @pytest.mark.promise("worker-outage")
-def test_a_beat_that_fails_is_soon_followed_by_the_next(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_heartbeat_is_retried_sooner(monkeypatch: pytest.MonkeyPatch) -> None:
     fleet = Fleet(monkeypatch, [1.0])
-    (one,) = fleet.hearts
-    assert one.pause() == LEASE_S / 3
+    (heart,) = fleet.hearts
+    assert heart.pause() == LEASE_S / 3
     fleet.up = False
-    one.turn()
-    assert not one.healthy
-    assert one.pause() < 1
+    heart.turn()
+    assert not heart.healthy
+    assert heart.pause() < 1
     for _ in range(20):
-        one.turn()
-    assert one.pause() == pytest.approx(LEASE_S / 9)
+        heart.turn()
+    assert heart.pause() == pytest.approx(LEASE_S / 9)
     fleet.up = True
-    one.turn()
-    assert one.healthy
-    assert one.pause() == LEASE_S / 3
+    heart.turn()
+    assert heart.healthy
+    assert heart.pause() == LEASE_S / 3
 
 
 @pytest.mark.promise("worker-outage")
-def test_a_worker_that_was_stopped_for_long_lets_a_beat_pass_before_it_reaps(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_resumed_worker_waits_for_a_heartbeat_before_reaping(monkeypatch: pytest.MonkeyPatch) -> None:
     """The host slept, or the process was stopped: the ledger may have been away, and its own leases have run out."""
     fleet = Fleet(monkeypatch, [1.0])
-    (one,) = fleet.hearts
-    fleet.pass_(LEASE_S / 2)
-    assert fleet.proves_loss(one)
+    (heart,) = fleet.hearts
+    fleet.advance(LEASE_S / 2)
+    assert fleet.proves_loss(heart)
     fleet.now += 3600
-    assert not fleet.proves_loss(one)
-    one.turn()
-    assert not fleet.proves_loss(one)
+    assert not fleet.proves_loss(heart)
+    heart.turn()
+    assert not fleet.proves_loss(heart)
     fleet.now += LEASE_S / 2
-    assert fleet.proves_loss(one)
+    assert fleet.proves_loss(heart)
 
 
 @pytest.mark.promise("worker-outage")
-def test_a_worker_that_starts_waits_for_others_less_than_what_is_left_of_a_lease(
+def test_new_worker_starts_reaping_within_half_a_lease(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The ledger may have come back only now. Started again soon after it was killed, it loses no time with that."""
     fleet = Fleet(monkeypatch, [1.0])
-    (one,) = fleet.hearts
-    assert not fleet.proves_loss(one)
+    (heart,) = fleet.hearts
+    assert not fleet.proves_loss(heart)
     fleet.now += LEASE_S / 2
-    assert fleet.proves_loss(one)
+    assert fleet.proves_loss(heart)

@@ -13,21 +13,21 @@ from redrive.worker.lanes import Lanes
 @pytest.mark.promise("retry-share")
 @pytest.mark.parametrize("share", [0.0, 0.1, 0.25, 0.5, 0.9, 1.0])
 @pytest.mark.parametrize("sizes", [(1,), (2,), (50,), (1, 2, 3, 500)])
-def test_retries_and_redrives_get_their_share_half_and_half(share: float, sizes: tuple[int, ...]) -> None:
+def test_retries_and_replays_split_their_share_equally(share: float, sizes: tuple[int, ...]) -> None:
     lanes, rng = Lanes(share), random.Random(7)
-    given = [0, 0, 0]
+    totals = [0, 0, 0]
     for _ in range(4000):
         count = rng.choice(sizes)
         wants = lanes.wants(count)
         assert sum(wants) == count
         assert min(wants) >= 0
-        given = [had + more for had, more in zip(given, wants, strict=True)]
-    _, retries, redrives = given
-    assert abs((retries + redrives) / sum(given) - share) < 0.002
+        totals = [total + added for total, added in zip(totals, wants, strict=True)]
+    _, retries, redrives = totals
+    assert abs((retries + redrives) / sum(totals) - share) < 0.002
     assert abs(retries - redrives) <= 2 * max(sizes)
 
 
-def test_whole_claims_so_that_it_holds_where_a_claim_gets_less_than_it_wants() -> None:
+def test_each_claim_goes_entirely_to_one_lane() -> None:
     lanes = Lanes(0.25)
     claims = [lanes.wants(20) for _ in range(8)]
     assert claims == [*[LaneDemand(20)] * 3, LaneDemand(0, 20, 0), LaneDemand(0, 0, 20), *[LaneDemand(20)] * 3]

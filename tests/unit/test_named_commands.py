@@ -25,34 +25,34 @@ OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]*")
 
 
 def takes_arguments(command: Any) -> bool:
-    return any(one.param_type_name == "argument" for one in command.params)
+    return any(parameter.param_type_name == "argument" for parameter in command.params)
 
 
-def unknown(text: str) -> list[str]:
+def unknown_commands(text: str) -> list[str]:
     """What ``text`` has of commands and options that there are not. ``redrive keeps ...`` is a sentence."""
     missing = []
-    for found in COMMAND.finditer(text):
-        command, words = ROOT_COMMAND, found[1].split()
+    for match in COMMAND.finditer(text):
+        command, words = ROOT_COMMAND, match[1].split()
         if words[0] not in command.commands:
             continue
         while words and command is not None and hasattr(command, "commands"):
             command = command.commands.get(words.pop(0))
         params = () if command is None else command.params
-        options = {"--help", *(name for one in params for name in (*one.opts, *one.secondary_opts))}
-        if command is None or not options.issuperset(OPTION.findall(found[2])):
-            missing.append(found[0])
-        elif words and text[: found.start()].endswith(("`", "$ ")) and not takes_arguments(command):
-            missing.append(found[0].strip())
+        options = {"--help", *(name for parameter in params for name in (*parameter.opts, *parameter.secondary_opts))}
+        if command is None or not options.issuperset(OPTION.findall(match[2])):
+            missing.append(match[0])
+        elif words and text[: match.start()].endswith(("`", "$ ")) and not takes_arguments(command):
+            missing.append(match[0].strip())
     return missing
 
 
 @pytest.mark.promise("named-commands")
 def test_every_command_that_is_named_exists() -> None:
-    seen = {str(path.relative_to(ROOT)): path.read_text(encoding="utf-8", errors="replace") for path in TEXTS}
-    assert sum(len(COMMAND.findall(text)) for text in seen.values()) > 200
-    assert {name: missing for name, text in seen.items() if (missing := unknown(text))} == {}
-    assert unknown("`redrive config show`") == ["redrive config show"]
-    assert unknown("`redrive destination update x`, and `redrive up --until-ready`; redrive waits") == [
+    texts = {str(path.relative_to(ROOT)): path.read_text(encoding="utf-8", errors="replace") for path in TEXTS}
+    assert sum(len(COMMAND.findall(text)) for text in texts.values()) > 200
+    assert {name: missing for name, text in texts.items() if (missing := unknown_commands(text))} == {}
+    assert unknown_commands("`redrive config show`") == ["redrive config show"]
+    assert unknown_commands("`redrive destination update x`, and `redrive up --until-ready`; redrive waits") == [
         "redrive destination update x",
         "redrive up --until-ready",
     ]
@@ -61,20 +61,25 @@ def test_every_command_that_is_named_exists() -> None:
 def outline(command: Any) -> Any:
     """Its options and arguments, and its commands'."""
     options = [parameter.opts for parameter in command.params]
-    return options, {name: outline(one) for name, one in getattr(command, "commands", {}).items()}
+    return options, {name: outline(subcommand) for name, subcommand in getattr(command, "commands", {}).items()}
 
 
-def test_a_command_is_whole_where_only_its_module_is_loaded() -> None:
+def test_lazily_loaded_command_has_all_its_options() -> None:
     assert set(ROOT_COMMAND.commands) == set(MODULES)
     for word in MODULES:
-        alone = typer.main.get_command(application(word))
-        assert outline(alone.commands[word]) == outline(ROOT_COMMAND.commands[word])
+        partial_app = typer.main.get_command(application(word))
+        assert outline(partial_app.commands[word]) == outline(ROOT_COMMAND.commands[word])
 
 
 def test_the_values_of_options_are_not_taken_for_the_command() -> None:
-    valued = {name for one in ROOT_COMMAND.params if not one.is_flag and not one.count for name in one.opts}
-    assert valued == VALUED
-    for option in valued:
+    value_options = {
+        name
+        for parameter in ROOT_COMMAND.params
+        if not parameter.is_flag and not parameter.count
+        for name in parameter.opts
+    }
+    assert value_options == VALUED
+    for option in value_options:
         assert first_word([option, "init", "--quiet", "worker", "status"]) == "worker"
     assert first_word(["--ledger=sqlite:///a.db", "-ojson", "status"]) == "status"
     assert first_word(["--ledger"]) is first_word([]) is None

@@ -22,14 +22,14 @@ def test_the_file_is_up_to_date() -> None:
 
 @pytest.mark.promise("api-described")
 def test_every_route_is_described_and_has_a_name_of_its_own() -> None:
-    found = [
+    operations = [
         (method.upper(), path, operation)
         for path, methods in openapi()["paths"].items()
         for method, operation in methods.items()
     ]
-    assert {(method, path) for method, path, _ in found} == {(row.method, row.path) for row in routes()}
-    assert len({operation["operationId"] for _, _, operation in found}) == len(found) == len(routes())
-    assert all(operation["summary"].endswith(".") for _, _, operation in found)
+    assert {(method, path) for method, path, _ in operations} == {(row.method, row.path) for row in routes()}
+    assert len({operation["operationId"] for _, _, operation in operations}) == len(operations) == len(routes())
+    assert all(operation["summary"].endswith(".") for _, _, operation in operations)
     assert json.loads(text())["openapi"] == "3.1.0"
 
 

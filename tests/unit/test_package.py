@@ -16,7 +16,7 @@ from redrive._renamed import RENAMED
 
 
 @pytest.mark.promise("package-names")
-def test_every_name_comes_from_its_home() -> None:
+def test_lazy_exports_match_the_type_checking_imports() -> None:
     tree = ast.parse(Path(redrive.__file__).read_text(encoding="utf-8"))
     typed = {name.name for node in ast.walk(tree) if isinstance(node, ast.ImportFrom) for name in node.names}
     exported = set(redrive.__all__) - set(RENAMED.get("redrive", ()))
@@ -29,13 +29,17 @@ def test_every_name_comes_from_its_home() -> None:
 
 
 @pytest.mark.promise("package-names")
-def test_the_package_gives_every_error_that_it_raises() -> None:
-    tree = {one for one in vars(errors).values() if inspect.isclass(one) and issubclass(one, errors.RedriveError)}
-    assert tree <= {getattr(redrive, name) for name in redrive.__all__}
+def test_every_error_class_is_exported() -> None:
+    error_classes = {
+        member
+        for member in vars(errors).values()
+        if inspect.isclass(member) and issubclass(member, errors.RedriveError)
+    }
+    assert error_classes <= {getattr(redrive, name) for name in redrive.__all__}
 
 
 @pytest.mark.promise("error-hints")
-def test_a_traceback_says_what_to_do() -> None:
+def test_traceback_includes_the_hint() -> None:
     with redrive.Redrive("sqlite://", environment="test") as app, pytest.raises(redrive.UnknownHandler) as caught:
         app.enqueue("nobody", key=1)
     last = "".join(traceback.format_exception(caught.value)).splitlines()[-2:]
@@ -58,7 +62,7 @@ def test_a_traceback_says_what_to_do() -> None:
     ],
     ids=repr,
 )
-def test_errors_and_signals_cross_between_processes(error: Exception) -> None:
-    again = pickle.loads(pickle.dumps(error))
-    assert type(again) is type(error)
-    assert (str(again), vars(again)) == (str(error), vars(error))
+def test_errors_and_signals_survive_pickling(error: Exception) -> None:
+    restored = pickle.loads(pickle.dumps(error))
+    assert type(restored) is type(error)
+    assert (str(restored), vars(restored)) == (str(error), vars(error))

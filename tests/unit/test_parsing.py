@@ -13,12 +13,14 @@ from tests.unit.parsing import SAMPLES, TARGETS, try_one
 
 
 @st.composite
-def spoilt(draw: st.DrawFn, samples: list[bytes]) -> bytes:
+def mutated(draw: st.DrawFn, samples: list[bytes]) -> bytes:
     """A good input with something cut out, put in or repeated; or anything at all."""
     sample = draw(st.sampled_from(samples))
     start, end = sorted((draw(st.integers(0, len(sample))), draw(st.integers(0, len(sample)))))
-    put = draw(st.one_of(st.binary(max_size=8), st.text(max_size=8).map(lambda text: text.encode("utf-8", "replace"))))
-    return draw(st.sampled_from([sample[:start] + put + sample[end:], sample + put + sample, put]))
+    insertion = draw(
+        st.one_of(st.binary(max_size=8), st.text(max_size=8).map(lambda text: text.encode("utf-8", "replace")))
+    )
+    return draw(st.sampled_from([sample[:start] + insertion + sample[end:], sample + insertion + sample, insertion]))
 
 
 @pytest.mark.promise("parsers-answer-or-say-why")
@@ -30,7 +32,7 @@ def test_no_input_breaks_a_parser(name: str) -> None:
 
     @seed(0)
     @settings(max_examples=150, database=None)
-    @given(spoilt(SAMPLES[name]))
+    @given(mutated(SAMPLES[name]))
     def any_input(data: bytes) -> None:
         try_one(name, data)
 
@@ -43,6 +45,6 @@ def test_no_input_breaks_a_parser(name: str) -> None:
 def test_a_coverage_guided_fuzzer_breaks_no_parser(name: str) -> None:
     required("atheris")
     command = [sys.executable, "-m", "tests.unit.fuzz", name, "-max_total_time=20", "-max_len=2048"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
-    assert done.returncode == 0, done.stderr[-4000:]
-    assert "Done" in done.stderr
+    process = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    assert process.returncode == 0, process.stderr[-4000:]
+    assert "Done" in process.stderr

@@ -20,7 +20,7 @@ def closing(seq: int) -> AttemptCompletion:
     return AttemptCompletion(seq, 1, 0, 1, 0, 0, DELIVERED, 0.0, 1)
 
 
-class Slow:
+class SlowLedger:
     """A ledger that commits when it is told to."""
 
     def __init__(self) -> None:
@@ -28,7 +28,7 @@ class Slow:
         self.commits: asyncio.Queue[None] = asyncio.Queue()
 
     async def close_attempts(self, worker: int, closings: list[AttemptCompletion]) -> list[CompletionStatus]:
-        self.batches.append([one.seq for one in closings])
+        self.batches.append([entry.seq for entry in closings])
         await self.commits.get()
         return [CompletionStatus.APPLIED] * len(closings)
 
@@ -36,7 +36,7 @@ class Slow:
 @pytest.mark.promise("worker-batched-closes")
 def test_a_batch_forms_while_the_one_before_it_is_in_flight() -> None:
     async def main() -> None:
-        ledger: Any = Slow()
+        ledger: Any = SlowLedger()
         closer = OutcomeWriter(ledger, 1, lambda: None)
         running = asyncio.create_task(closer.run())
         closer.add(closing(0))
@@ -59,19 +59,19 @@ def test_a_batch_forms_while_the_one_before_it_is_in_flight() -> None:
     asyncio.run(main())
 
 
-class Quick:
+class InstantLedger:
     """A ledger that commits at once."""
 
     async def close_attempts(self, worker: int, closings: list[AttemptCompletion]) -> list[CompletionStatus]:
         return [CompletionStatus.APPLIED] * len(closings)
 
 
-def told(closings: list[AttemptCompletion], caplog: pytest.LogCaptureFixture) -> list[str]:
+def logged_messages(closings: list[AttemptCompletion], caplog: pytest.LogCaptureFixture) -> list[str]:
     async def main() -> None:
-        ledger: Any = Quick()
+        ledger: Any = InstantLedger()
         closer = OutcomeWriter(ledger, 1, lambda: None)
-        for one in closings:
-            closer.add(one)
+        for entry in closings:
+            closer.add(entry)
         running = asyncio.create_task(closer.run())
         async with asyncio.timeout(10):
             await closer.settled()
@@ -83,12 +83,12 @@ def told(closings: list[AttemptCompletion], caplog: pytest.LogCaptureFixture) ->
 
 
 @pytest.mark.promise("cli-up-tells")
-def test_attempts_that_did_not_simply_succeed_are_told_up_to_a_bound(caplog: pytest.LogCaptureFixture) -> None:
+def test_failed_and_retried_attempts_are_logged_up_to_a_limit(caplog: pytest.LogCaptureFixture) -> None:
     busy = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_5XX, status=503)
     failed = [closing(seq)._replace(outcome=busy, delivery_id=bytes(16)) for seq in range(25)]
     retried = closing(100)._replace(attempt=2, delivery_id=bytes(16))
     with caplog.at_level(logging.INFO, "redrive.worker.attempts"):
-        lines = told([closing(99), retried, *failed], caplog)
+        lines = logged_messages([closing(99), retried, *failed], caplog)
     name = to_text("dlv", bytes(16))
     assert lines[0] == f"{name}: attempt 2 ended delivered: ok"
     assert lines[1:20] == [f"{name}: attempt 1 ended retryable: http_5xx, 503"] * 19
@@ -98,15 +98,15 @@ def test_attempts_that_did_not_simply_succeed_are_told_up_to_a_bound(caplog: pyt
 
 
 @pytest.mark.promise("cli-up-tells")
-def test_nothing_is_looked_at_while_nobody_listens(
+def test_attempts_are_not_formatted_when_logging_is_disabled(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(OutcomeWriter, "_tell", lambda self, batch: pytest.fail("it cost something"))
+    monkeypatch.setattr(OutcomeWriter, "_notify_listeners", lambda self, batch: pytest.fail("it cost something"))
     with caplog.at_level(logging.WARNING, "redrive.worker.attempts"):
-        assert told([closing(1)._replace(attempt=2)], caplog) == []
+        assert logged_messages([closing(1)._replace(attempt=2)], caplog) == []
 
 
-class Refusing:
+class BusyLedger:
     """A ledger that is busy."""
 
     async def close_attempts(self, worker: int, closings: list[AttemptCompletion]) -> list[CompletionStatus]:
@@ -114,7 +114,7 @@ class Refusing:
 
 
 @pytest.mark.parametrize("random", [0.0, 0.5, 0.999])
-def test_a_fleet_does_not_come_back_in_one_instant(monkeypatch: pytest.MonkeyPatch, random: float) -> None:
+def test_closer_backoff_is_jittered(monkeypatch: pytest.MonkeyPatch, random: float) -> None:
     waits: list[float] = []
     enough = asyncio.Event()
 
@@ -125,7 +125,7 @@ def test_a_fleet_does_not_come_back_in_one_instant(monkeypatch: pytest.MonkeyPat
             await asyncio.Event().wait()
 
     async def main() -> None:
-        ledger: Any = Refusing()
+        ledger: Any = BusyLedger()
         closer = OutcomeWriter(ledger, 1, lambda: None, lambda: random)
         running = asyncio.create_task(closer.run())
         closer.add(closing(1))
@@ -136,5 +136,5 @@ def test_a_fleet_does_not_come_back_in_one_instant(monkeypatch: pytest.MonkeyPat
 
     monkeypatch.setattr(OutcomeWriter, "_pause", pause)
     asyncio.run(main())
-    whole = [0.05, 0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 5.0, 5.0]
-    assert waits == pytest.approx([seconds * (0.5 + random) for seconds in whole])
+    base_delays = [0.05, 0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 5.0, 5.0]
+    assert waits == pytest.approx([seconds * (0.5 + random) for seconds in base_delays])

@@ -26,7 +26,7 @@ SQS = {"kind": "sqs", "url": "http://127.0.0.1:1"}
 
 
 @pytest.mark.parametrize(
-    ("table", "named"),
+    ("table", "option"),
     [
         ({"kind": "kafka"}, "kind"),
         ({"kind": "rabbitmq"}, "url"),
@@ -47,8 +47,8 @@ SQS = {"kind": "sqs", "url": "http://127.0.0.1:1"}
         (SQS | {"queue": "a.fifo", "dead": "b"}, "FIFO"),
     ],
 )
-def test_an_error_names_the_queue_and_option_but_no_credential(table: dict[str, Any], named: str) -> None:
-    with pytest.raises(ConfigError, match=rf"^queues\.orders: .*{named}") as caught:
+def test_an_error_names_the_queue_and_option_but_no_credential(table: dict[str, Any], option: str) -> None:
+    with pytest.raises(ConfigError, match=rf"^queues\.orders: .*{option}") as caught:
         open_broker(parse_queues({"orders": table})["orders"])
     assert "hunter2" not in str(caught.value.as_dict())
 

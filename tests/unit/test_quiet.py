@@ -10,7 +10,7 @@ from redrive.domain.ports import ClaimResult
 from redrive.worker.exclusive import PAUSE_S, ExclusiveAttempts, IdleBarrier
 
 
-class Time:
+class FakeClock:
     """A worker's time, in which something long runs and a suspect is due."""
 
     def __init__(self) -> None:
@@ -19,33 +19,33 @@ class Time:
 
     def works(self) -> float:
         """Seconds until it waits again."""
-        began = self.now
+        started_at = self.now
         while not self.quiet.begin(30.0):
             self.now += 1
-        return self.now - began
+        return self.now - started_at
 
     def waits(self) -> float:
         """Seconds until it gives up."""
-        began = self.now
+        started_at = self.now
         while self.quiet.lasts():
             self.now += 1
-        return self.now - began
+        return self.now - started_at
 
 
 @pytest.mark.promise("quiet-costs-little")
-def test_a_worker_that_waits_for_quiet_in_vain_works_for_several_times_as_long_and_ever_longer() -> None:
-    time = Time()
+def test_work_period_doubles_after_each_failed_wait_for_idle() -> None:
+    time = FakeClock()
     assert time.works() == 0
-    seen = []
+    work_periods = []
     for _ in range(7):
         assert time.waits() == 30
-        seen.append(time.works())
-    assert seen == [150, 300, 600, 1200, 2400, 2400, 2400]
+        work_periods.append(time.works())
+    assert work_periods == [150, 300, 600, 1200, 2400, 2400, 2400]
 
 
 @pytest.mark.promise("quiet-costs-little")
-def test_once_something_was_attempted_alone_it_waits_as_at_first() -> None:
-    time = Time()
+def test_isolated_attempt_resets_the_work_period() -> None:
+    time = FakeClock()
     time.works()
     for _ in range(3):
         time.waits()
@@ -57,8 +57,8 @@ def test_once_something_was_attempted_alone_it_waits_as_at_first() -> None:
 
 
 @pytest.mark.promise("quiet-costs-little")
-def test_quiet_for_what_a_gate_keeps_back_is_paid_by_what_it_cost() -> None:
-    time = Time()
+def test_pause_after_a_blocked_isolated_claim_is_proportional_to_the_wait() -> None:
+    time = FakeClock()
     time.works()
     assert not time.quiet.found(False), "nothing ran, it cost no time"
     assert time.quiet.vain
@@ -74,7 +74,7 @@ SUSPECT = ClaimResult([], [], solo=True)
 
 
 @pytest.mark.promise("where-no-child-can-begin")
-def test_where_no_child_can_do_it_all_else_ends_first_and_nothing_begins_beside_it() -> None:
+def test_without_child_processes_an_isolated_attempt_runs_alone_in_the_worker() -> None:
     turns = ExclusiveAttempts(lambda: False, 30.0)
     assert not turns.is_on
     assert not turns.heard(SUSPECT)
@@ -87,10 +87,10 @@ def test_where_no_child_can_do_it_all_else_ends_first_and_nothing_begins_beside_
 
 
 @pytest.mark.promise("gated-suspects-cost-little")
-def test_what_children_see_to_stops_nothing_here() -> None:
-    for others, cannot_be_had in ((True, False), (None, True)):
-        turns = ExclusiveAttempts(lambda others=others: others, 30.0)  # type: ignore[misc]
-        assert turns.heard(SUSPECT) is cannot_be_had
+def test_worker_does_not_pause_when_child_processes_run_isolated_attempts() -> None:
+    for children_state, is_unavailable in ((True, False), (None, True)):
+        turns = ExclusiveAttempts(lambda state=children_state: state, 30.0)  # type: ignore[misc]
+        assert turns.heard(SUSPECT) is is_unavailable
         assert not turns.is_on
     assert ExclusiveAttempts(None, 30.0).heard(ClaimResult([], [], closed=True)), (
         "nor can what a gate keeps back be had"

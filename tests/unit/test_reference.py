@@ -48,12 +48,18 @@ def test_every_command_and_option_is_listed() -> None:
     shared = keys("cli.md", "Global options")
     for path, command in COMMANDS.items():
         if not command.hidden:
-            flags = {flag for one in command.params if not one.hidden for flag in one.opts if flag.startswith("-")}
+            flags = {
+                flag
+                for parameter in command.params
+                if not parameter.hidden
+                for flag in parameter.opts
+                if flag.startswith("-")
+            }
             assert flags <= shared | (set() if path == "redrive" else keys("cli.md", path)), path
 
 
 def test_every_variable_that_is_not_a_setting_is_listed() -> None:
-    assert keys("configuration.md", "Environment variables") == settings._ABOUT_CONFIG
+    assert keys("configuration.md", "Environment variables") == settings._NON_SETTING_VARIABLES
 
 
 def test_the_configuration_example_follows_the_documented_precedence(tmp_path: Path) -> None:
@@ -67,7 +73,7 @@ def test_the_configuration_example_follows_the_documented_precedence(tmp_path: P
 def test_every_error_exit_code_and_category_is_listed() -> None:
     errors = [RedriveError]
     for error in errors:
-        errors += [one for one in error.__subclasses__() if one.__module__.startswith("redrive.")]
+        errors += [subclass for subclass in error.__subclasses__() if subclass.__module__.startswith("redrive.")]
     assert {error.code for error in errors} <= keys("errors.md", "Error codes")
     assert {str(error.exit_status) for error in errors} <= keys("cli.md", "Exit codes")
     assert keys("errors.md", "Outcomes") == set(OutcomeKind)
@@ -82,6 +88,6 @@ def test_the_site_builds_only_with_valid_links(tmp_path: Path, link: str, status
     (tmp_path / "docs").mkdir()
     (tmp_path / "docs/index.md").write_text(f"# Manual\n\n[A link]({link}) and `code[0](argument)`.\n")
     command = [sys.executable, ROOT / "tools/build_docs.py", tmp_path]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120)
-    assert done.returncode == status, done.stdout + done.stderr
+    process = subprocess.run(command, capture_output=True, text=True, timeout=120)
+    assert process.returncode == status, process.stdout + process.stderr
     assert (tmp_path / "build/docs/site/repository/example.py.html").exists() == (status == 0)

@@ -19,7 +19,7 @@ SCRIPTS = ["tools/setup", "tools/check", "tools/test", "tools/test-rabbitmq4", "
 
 
 def run(tool: str, *arguments: object) -> tuple[int, str]:
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, str(TOOLS / tool), *map(str, arguments)],
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -27,7 +27,7 @@ def run(tool: str, *arguments: object) -> tuple[int, str]:
         timeout=120,
         check=False,
     )
-    return done.returncode, done.stdout
+    return process.returncode, process.stdout
 
 
 def write(root: Path, name: str, text: str) -> Path:
@@ -89,8 +89,8 @@ def test_ordinary_text_and_marked_lines_pass(tmp_path: Path) -> None:
     assert code == 0, output
 
 
-@pytest.mark.parametrize(("git_says", "seen"), [("printf 'docs/page.md\\0'", 0), ("exit 128", 1)])
-def test_the_tree_check_leaves_ignored_files_to_git(tmp_path: Path, git_says: str, seen: int) -> None:
+@pytest.mark.parametrize(("git_says", "exit_code"), [("printf 'docs/page.md\\0'", 0), ("exit 128", 1)])
+def test_the_tree_check_leaves_ignored_files_to_git(tmp_path: Path, git_says: str, exit_code: int) -> None:
     git = write(tmp_path, "bin/git", f"#!/bin/sh\n{git_says}\n")
     git.chmod(0o755)
     tree = tmp_path / "tree"
@@ -98,14 +98,14 @@ def test_the_tree_check_leaves_ignored_files_to_git(tmp_path: Path, git_says: st
     write(tree, "scratch/notes.md", PLANTED[0])
     (tree / ".git").mkdir()
     environ = {**os.environ, "PATH": f"{git.parent}{os.pathsep}{os.environ['PATH']}"}
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, str(TOOLS / "check_tree.py"), str(tree)],
         env=environ,
         capture_output=True,
         check=False,
     )
     # Where git gives no answer, every file is looked at: too much rather than too little.
-    assert done.returncode == seen, done.stdout
+    assert process.returncode == exit_code, process.stdout
 
 
 # --- SQL in files
@@ -151,7 +151,7 @@ def test_prose_pragmas_and_sql_files_pass(tmp_path: Path) -> None:
 
 @pytest.mark.promise("tooling-can-fail")
 @pytest.mark.parametrize(
-    ("name", "text", "said"),
+    ("name", "text", "expected"),
     [
         ("migrations/0002_x.sql", "CREATE FUNCTION {schema}.f(a int)", "belongs into functions/"),
         ("functions/b.sql", "CREATE FUNCTION {schema}.f(a int)", "write CREATE OR REPLACE"),
@@ -160,20 +160,22 @@ def test_prose_pragmas_and_sql_files_pass(tmp_path: Path) -> None:
         ("functions/b.sql", "CREATE OR REPLACE FUNCTION {schema}.g(a int)", ""),
     ],
 )
-def test_a_function_that_stands_twice_or_in_a_step_is_refused(tmp_path: Path, name: str, text: str, said: str) -> None:
+def test_sql_function_defined_twice_or_in_a_migration_is_refused(
+    tmp_path: Path, name: str, text: str, expected: str
+) -> None:
     write(tmp_path, "src/redrive/x.py", "")
     write(tmp_path, "src/redrive/functions/a.sql", "CREATE OR REPLACE FUNCTION {schema}.f(a int) RETURNS int;\n")
     write(tmp_path, f"src/redrive/{name}", f"{text} RETURNS int;\n")
     code, output = run("check_sql.py", tmp_path)
-    assert code == (1 if said else 0), output
-    assert said in output
+    assert code == (1 if expected else 0), output
+    assert expected in output
 
 
 # --- import contracts
 
 
 def lint_imports(tree: Path) -> tuple[int, str]:
-    done = subprocess.run(
+    process = subprocess.run(
         [Path(sys.executable).parent / "lint-imports", "--no-cache"],
         cwd=tree,
         env={**os.environ, "PYTHONPATH": str(tree / "src")},
@@ -182,7 +184,7 @@ def lint_imports(tree: Path) -> tuple[int, str]:
         text=True,
         check=False,
     )
-    return done.returncode, done.stdout
+    return process.returncode, process.stdout
 
 
 @pytest.mark.promise("imports-point-down")
@@ -233,15 +235,15 @@ def test_import_redrive_is_slim() -> None:
 def test_a_heavy_import_is_noticed(tmp_path: Path, module: str) -> None:
     write(tmp_path, "redrive/__init__.py", f"import {module}\nclass Redrive: ...\n")
     environ = {**os.environ, "PYTHONPATH": str(tmp_path)}
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, str(TOOLS / "check_slim.py")],
         env=environ,
         capture_output=True,
         text=True,
         check=False,
     )
-    assert done.returncode == 1, done.stdout + done.stderr
-    assert module in done.stdout
+    assert process.returncode == 1, process.stdout + process.stderr
+    assert module in process.stdout
 
 
 # --- the promise index and the mutants
@@ -332,7 +334,7 @@ def mutant(
 
 
 @pytest.mark.promise("tooling-can-fail")
-def test_promises_shown_by_marks_pass_whether_written_inherited_or_imported(tmp_path: Path) -> None:
+def test_promise_marks_count_whether_direct_inherited_or_imported(tmp_path: Path) -> None:
     code, output = run("check_promises.py", small_tree(tmp_path, mutants=mutant()))
     assert code == 0, output
     assert "4 promises" in output
@@ -340,7 +342,7 @@ def test_promises_shown_by_marks_pass_whether_written_inherited_or_imported(tmp_
 
 @pytest.mark.promise("tooling-can-fail")
 @pytest.mark.parametrize(
-    ("index", "tests", "said"),
+    ("index", "tests", "expected"),
     [
         ('bare = "Nothing shows it."\n', "", "bare: no test shows it"),
         ('long = "It takes long."\n', LONG, "long: only `make test-full` shows it"),
@@ -353,10 +355,12 @@ def test_promises_shown_by_marks_pass_whether_written_inherited_or_imported(tmp_
         ("bare = 3\n", "", "not a sentence"),
     ],
 )
-def test_an_index_that_does_not_fit_its_tests_is_refused(tmp_path: Path, index: str, tests: str, said: str) -> None:
+def test_promise_index_that_does_not_match_its_tests_is_refused(
+    tmp_path: Path, index: str, tests: str, expected: str
+) -> None:
     code, output = run("check_promises.py", small_tree(tmp_path, index=INDEX + index, tests=tests))
     assert code == 1, output
-    assert said in output
+    assert expected in output
 
 
 def test_an_index_without_promises_is_refused(tmp_path: Path) -> None:
@@ -366,7 +370,7 @@ def test_an_index_without_promises_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("mutants", "said"),
+    ("mutants", "expected"),
     [
         (mutant(find="min(n, 4)"), "occurs 0 times"),
         (mutant(find="n"), "not exactly once"),
@@ -379,10 +383,10 @@ def test_an_index_without_promises_is_refused(tmp_path: Path) -> None:
         (mutant() + mutant(), "used twice"),
     ],
 )
-def test_a_mutant_that_does_not_fit_is_refused(tmp_path: Path, mutants: str, said: str) -> None:
+def test_invalid_mutant_is_refused(tmp_path: Path, mutants: str, expected: str) -> None:
     code, output = run("check_promises.py", small_tree(tmp_path, mutants=mutants))
     assert code == 1, output
-    assert said in output
+    assert expected in output
 
 
 @pytest.mark.full
@@ -416,7 +420,7 @@ def test_only_the_named_mutants_run_and_a_hanging_one_is_killed_by_time(tmp_path
 
 
 @pytest.mark.full
-def test_a_test_that_is_red_anyway_kills_nothing(tmp_path: Path) -> None:
+def test_mutant_run_fails_if_its_test_already_fails(tmp_path: Path) -> None:
     tree = small_tree(tmp_path, mutants=mutant())
     write(tree, "tests/unit/test_x.py", TESTS.replace("== 3", "== 4"))
     code, output = run("run_mutants.py", "--root", tree)
@@ -450,16 +454,16 @@ def test_a_wheel_that_lacks_a_file_is_refused(tmp_path: Path, monkeypatch: pytes
     write(tmp_path, "src/redrive/py.typed", "")
     write(tmp_path, "src/redrive/ledger/reserve.sql", "")
     write(tmp_path, "src/redrive/__pycache__/x.pyc", "")
-    whole = {
+    complete_entries = {
         "redrive/__init__.py",
         "redrive/py.typed",
         "redrive/ledger/reserve.sql",
         "redrive-0.1.0.dist-info/licenses/LICENSE",
     }
-    assert check_wheel.missing_and_extra(whole, tmp_path) == []
-    for name in whole:
-        assert check_wheel.missing_and_extra(whole - {name}, tmp_path), name
-    assert check_wheel.missing_and_extra(whole | {"tests/test_x.py"}, tmp_path) == [
+    assert check_wheel.missing_and_extra(complete_entries, tmp_path) == []
+    for name in complete_entries:
+        assert check_wheel.missing_and_extra(complete_entries - {name}, tmp_path), name
+    assert check_wheel.missing_and_extra(complete_entries | {"tests/test_x.py"}, tmp_path) == [
         "in the wheel, not under src: tests/test_x.py"
     ]
 
@@ -484,15 +488,15 @@ def test_every_dependency_has_a_reason() -> None:
 
 def test_every_dependency_is_locked_to_a_version_that_is_allowed() -> None:
     project, groups = pyproject()["project"], pyproject()["dependency-groups"]
-    wanted = [*project["dependencies"], *groups["dev"], *groups["bench"][1:]]  # type: ignore[misc]
+    requirements = [*project["dependencies"], *groups["dev"], *groups["bench"][1:]]  # type: ignore[misc]
     for extra in project["optional-dependencies"].values():  # type: ignore[attr-defined]
-        wanted += extra
+        requirements += extra
     lock = [Requirement(line) for line in (TOOLS / "constraints.txt").read_text(encoding="utf-8").splitlines()]
     # One name may have a line for each range of Python versions.
     locked: dict[str, set[str]] = {}
     for entry in lock:
         locked.setdefault(entry.name, set()).add(str(entry.specifier).removeprefix("=="))
-    for requirement in map(Requirement, wanted):
+    for requirement in map(Requirement, requirements):
         versions = locked.get(requirement.name, set())
         assert versions, f"{requirement.name} is not locked: run `make lock`"
         assert all(map(requirement.specifier.contains, versions)), f"{requirement.name}: run `make lock`"
@@ -522,27 +526,27 @@ def test_setup_prints_no_index_address(monkeypatch: pytest.MonkeyPatch, tmp_path
     monkeypatch.syspath_prepend(str(TOOLS))
     import environment
 
-    said = (
+    pip_output = (
         "Looking in links: /somewhere/wheels\n"
         "from https://user:word@mirror.example/x/\n"
         "HTTPSConnectionPool(host='mirror.example')"
     )
-    code, text = environment._run([sys.executable, "-c", f"print({said!r}); raise SystemExit(3)"])
+    code, text = environment._run([sys.executable, "-c", f"print({pip_output!r}); raise SystemExit(3)"])
     assert code == 3
     assert "mirror.example" not in text
     assert "word" not in text
     assert "wheels" not in text
 
 
-def test_what_pip_builds_with_is_locked_too(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_pip_build_dependencies_are_locked(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.syspath_prepend(str(TOOLS))
     import environment
 
     write(tmp_path, "bin/python", f"#!/bin/sh\nenv | grep ^PIP_ > '{tmp_path}/told'\n").chmod(0o755)
     environment.pip_install(tmp_path, ["--editable", "."])
-    told = dict(line.split("=", 1) for line in (tmp_path / "told").read_text().splitlines())
+    pip_environment = dict(line.split("=", 1) for line in (tmp_path / "told").read_text().splitlines())
     lock = (TOOLS / "constraints.txt").as_uri()
-    assert (told["PIP_CONSTRAINT"], told["PIP_BUILD_CONSTRAINT"]) == (lock, lock)
+    assert (pip_environment["PIP_CONSTRAINT"], pip_environment["PIP_BUILD_CONSTRAINT"]) == (lock, lock)
 
 
 def test_an_environment_is_renewed_when_dependencies_change_and_not_for_a_lint_rule(

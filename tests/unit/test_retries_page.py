@@ -16,37 +16,40 @@ DOCS = Path(__file__).parents[2] / "docs"
 PAGE = (DOCS / "retries.md").read_text()
 
 
-def after(policy: Policy, u: float) -> int:
+def retry_span_us(policy: Policy, u: float) -> int:
     """How long after the first attempt the last one begins, without the attempts themselves."""
     return sum(policy.delay(number, u) for number in range(1, policy.max_attempts))
 
 
-def waits(policy: Policy) -> str:
-    found = []
+def format_delays(policy: Policy) -> str:
+    delays = []
     for number in range(1, 7):
         us = policy.delay(number, 0.5)
         unit, name = next(
             (unit, name) for unit, name in ((HOUR, "h"), (MINUTE, "min"), (SECOND, "s")) if us >= 0.75 * unit
         )
-        found.append(f"{us / unit:.0f} {name}")
-    return ", ".join(found)
+        delays.append(f"{us / unit:.0f} {name}")
+    return ", ".join(delays)
 
 
 @pytest.mark.promise("defaults-outlive-outages")
-def test_webhooks_outlive_a_weekend_and_jobs_a_night() -> None:
+def test_webhook_retries_span_a_weekend_and_job_retries_a_night() -> None:
     """At the shortest waits there can be, and with age to spare at the longest."""
-    assert after(WEBHOOKS, 0.0) > 63 * HOUR, "Friday 18:00 to Monday 9:00"
-    assert after(JOBS, 0.0) > 15 * HOUR, "18:00 to 9:00"
+    assert retry_span_us(WEBHOOKS, 0.0) > 63 * HOUR, "Friday 18:00 to Monday 9:00"
+    assert retry_span_us(JOBS, 0.0) > 15 * HOUR, "18:00 to 9:00"
     for policy in (WEBHOOKS, JOBS):
-        assert after(policy, 1.0) < policy.max_age
+        assert retry_span_us(policy, 1.0) < policy.max_age
 
 
 @pytest.mark.parametrize(("name", "policy", "unit", "digits"), [("Job", JOBS, HOUR, 0), ("Webhook", WEBHOOKS, DAY, 1)])
 def test_the_tables_match_the_default_policies(name: str, policy: Policy, unit: int, digits: int) -> None:
-    span = " to ".join(f"{after(policy, u) / unit:.{digits}f}" for u in (0, 1)) + {HOUR: " hours", DAY: " days"}[unit]
+    span = (
+        " to ".join(f"{retry_span_us(policy, u) / unit:.{digits}f}" for u in (0, 1))
+        + {HOUR: " hours", DAY: " days"}[unit]
+    )
     assert f"| {name} | {policy.max_attempts} | {policy.max_age // DAY} days | {span} |" in PAGE
     backoff = f"{policy.base // SECOND} s | {policy.factor:g} | {policy.cap // HOUR} h"
-    assert f"| {name} | {backoff} | {waits(policy)}, ... |" in PAGE
+    assert f"| {name} | {backoff} | {format_delays(policy)}, ... |" in PAGE
 
 
 def test_the_slot_counts_match_the_defaults() -> None:
@@ -59,9 +62,9 @@ def test_the_policy_for_cron_and_ci_is_that_of_0_3_0() -> None:
     (text,) = (line.partition(" = ")[2] for line in PAGE.splitlines() if line.startswith("SHORT = "))
     short = eval(text, {"Policy": Policy})
     assert short.version == 2839974666849960895, "as 0.3.0 stored its default"
-    assert after(short, 1) < 64 * SECOND
+    assert retry_span_us(short, 1) < 64 * SECOND
     assert "give destinations `--max-attempts 4`" in PAGE
-    assert after(replace(WEBHOOKS, max_attempts=4), 1) < 2 * MINUTE
+    assert retry_span_us(replace(WEBHOOKS, max_attempts=4), 1) < 2 * MINUTE
 
 
 def test_the_command_for_destinations_of_0_3_0_gives_them_todays_policy() -> None:
@@ -70,6 +73,6 @@ def test_the_command_for_destinations_of_0_3_0_gives_them_todays_policy() -> Non
     options = {
         name.removeprefix("--").replace("-", "_"): value for name, value in zip(words[::2], words[1::2], strict=True)
     }
-    given = options | {"max_attempts": int(options["max_attempts"])}
-    before = Policy(8, 3 * DAY, 5 * SECOND, 4.0, 8 * HOUR, SECOND, Jitter.EQUAL)
-    assert with_options(before, given) == WEBHOOKS
+    policy_options = options | {"max_attempts": int(options["max_attempts"])}
+    old_policy = Policy(8, 3 * DAY, 5 * SECOND, 4.0, 8 * HOUR, SECOND, Jitter.EQUAL)
+    assert with_options(old_policy, policy_options) == WEBHOOKS

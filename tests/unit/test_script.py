@@ -47,13 +47,13 @@ def main(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @pytest.mark.promise("no-script-runs-twice")
 @pytest.mark.parametrize("text", HARMLESS)
-def test_what_only_defines_is_imported_again(main: Path, text: str) -> None:
+def test_script_with_only_definitions_is_safe_to_import_again(main: Path, text: str) -> None:
     main.write_text(text)
     assert script.repeats() is None
 
 
 @pytest.mark.promise("no-script-runs-twice")
 @pytest.mark.parametrize("text", REPEATED)
-def test_what_does_something_is_not(main: Path, text: str) -> None:
+def test_script_with_unguarded_side_effects_is_reported(main: Path, text: str) -> None:
     main.write_text(text)
     assert REPEATED[text] in str(script.repeats())

@@ -63,7 +63,7 @@ def test_every_field_of_settings_is_declared() -> None:
 
 def test_every_table_and_queue_option_is_declared() -> None:
     assert {name for name, setting in DECLARED.items() if setting.type.is_table} == SECTIONS.keys() - {"Settings"}
-    assert queues._COMMON.union(*(kind.options for kind in queues.KINDS.values())) == queues.OPTIONS.keys()
+    assert queues._COMMON_OPTIONS.union(*(kind.options for kind in queues.KINDS.values())) == queues.OPTIONS.keys()
 
 
 @pytest.mark.parametrize("heading", SECTIONS)
@@ -114,7 +114,7 @@ def test_documented_defaults_match_the_settings() -> None:
 
 @pytest.mark.parametrize(("name", "smallest"), SMALLEST_TABLES.items())
 def test_documented_table_defaults_match_the_parsers(tmp_path: Path, name: str, smallest: str) -> None:
-    other_kinds = queues.OPTIONS.keys() - queues._COMMON - queues.KINDS["redis-stream"].options
+    other_kinds = queues.OPTIONS.keys() - queues._COMMON_OPTIONS - queues.KINDS["redis-stream"].options
     skipped = other_kinds if name == "queues" else set()
     lines = [f"{key} = {value}" for key, value in documented_defaults(name).items() if key not in skipped]
     assert lines

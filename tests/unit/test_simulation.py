@@ -77,7 +77,7 @@ def test_unknown_outcomes_follow_the_policy(fault: str, rule: str, expected: tup
     assert (result.delivered, result.unknown_outcomes, result.duplicates, result.operator_touches) == expected
 
 
-def test_confirm_waits_for_the_outage_and_resends_what_had_no_effect() -> None:
+def test_confirm_waits_out_the_outage_and_resends_without_duplicates() -> None:
     outage = 'outages = { duration = 32, response = "timeout" }'
     result = run("arrivals.count = 1", outage, 'policies.p.on_unknown = "confirm"')
     assert (result.attempts, result.duplicates, result.p50_us) == (3, 0, (30 + 1 + 1 + 2 + 2) * SECOND)

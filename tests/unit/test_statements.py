@@ -42,7 +42,7 @@ def test_a_statement_is_written_once_or_for_each_dialect(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("heading", ["own", "own (sqlite)"])
-def test_a_name_that_stands_twice_is_refused(tmp_path: Path, heading: str) -> None:
+def test_duplicate_statement_name_is_refused(tmp_path: Path, heading: str) -> None:
     (tmp_path / "one.sql").write_text(TOPIC)
     (tmp_path / "two.sql").write_text(f"-- name: {heading}\nSELECT 2\n")
     with pytest.raises(ValueError, match=r"own .*twice"):

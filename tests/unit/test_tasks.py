@@ -77,13 +77,13 @@ def box(app, tmp_path):
 
 def recorder(app, annotation):
     """Register a task with one parameter, and return it with the list of values that it receives."""
-    seen = []
+    received = []
 
     def record(value):
-        seen.append(value)
+        received.append(value)
 
     record.__annotations__ = {"value": annotation}
-    return app.task(name=f"record-{len(app.handlers)}")(record), seen
+    return app.task(name=f"record-{len(app.handlers)}")(record), received
 
 
 def test_arguments_are_restored_from_their_annotations(app, box):
@@ -93,9 +93,9 @@ def test_arguments_are_restored_from_their_annotations(app, box):
     cases += [(dict[UUID, set[int]], {ID: {1, 2}}), (tuple[int, UUID], (1, ID)), (Any, {"a": [1, None]})]
     received = []
     for annotation, value in cases:
-        task, seen = recorder(app, annotation)
+        task, task_values = recorder(app, annotation)
         task.enqueue(value)
-        received.append(seen)
+        received.append(task_values)
     box.drain()
     assert [(type(value), value) for (value,) in received] == [(type(value), value) for _, value in cases]
 
@@ -114,7 +114,7 @@ def test_stored_form(app, annotation, value, stored):
 
 
 @pytest.mark.parametrize(
-    ("annotation", "value", "named"),
+    ("annotation", "value", "expected"),
     [
         (UUID, "hunter2", "value:"),
         (Annotated[int, Field(gt=0)], 0, "value:"),
@@ -130,19 +130,19 @@ def test_stored_form(app, annotation, value, stored):
         (int, Customer(id=1), "ORM"),
     ],
 )
-def test_an_argument_that_would_not_be_restored_is_rejected_without_its_value(app, annotation, value, named):
+def test_an_argument_that_would_not_be_restored_is_rejected_without_its_value(app, annotation, value, expected):
     with pytest.raises(PayloadInvalid) as caught:
         recorder(app, annotation)[0].enqueue(value)
-    assert named in str(caught.value)
+    assert expected in str(caught.value)
     assert "hunter2" not in str(caught.value)
 
 
 def test_every_kind_of_parameter(app, box):
-    seen = {}
+    calls = {}
 
     @app.task
     async def call(a, /, b: int = 2, *rest: UUID, key: str = None, **extra: Decimal):  # noqa: RUF013
-        seen[a] = (b, rest, key, extra)
+        calls[a] = (b, rest, key, extra)
 
     call.enqueue(1, key=None)
     asyncio.run(call.enqueue_async(2, 3, ID, key="k", rest=Decimal(1), self=Decimal(2)))
@@ -150,20 +150,20 @@ def test_every_kind_of_parameter(app, box):
         with pytest.raises(TypeError, match="'a'"):
             call.enqueue(*args, **kwargs)
     box.drain()
-    assert seen == {1: (2, (), None, {}), 2: (3, (ID,), "k", {"rest": Decimal(1), "self": Decimal(2)})}
+    assert calls == {1: (2, (), None, {}), 2: (3, (ID,), "k", {"rest": Decimal(1), "self": Decimal(2)})}
 
 
 def test_each_call_is_new_work_unless_it_has_a_key(app, box):
-    task, seen = recorder(app, int)
+    task, received = recorder(app, int)
     keyed = task.using(key=ID).using(delay="5m")
-    assert [one.enqueue(1).created for one in (task, task, keyed, keyed)] == [True, True, True, False]
+    assert [variant.enqueue(1).created for variant in (task, task, keyed, keyed)] == [True, True, True, False]
     with pytest.raises(Conflict):
         keyed.enqueue(2)
     with pytest.raises(InvalidInput):
         task.using(key=None).enqueue(1)
     app.enqueue_many(task.spec(number) for number in (2, 2))
     box.drain()
-    assert sorted(seen) == [1, 1, 1, 2, 2]
+    assert sorted(received) == [1, 1, 1, 2, 2]
 
 
 def test_a_task_is_enqueued_in_the_callers_transaction(app, box, tmp_path):
@@ -179,7 +179,7 @@ def test_a_task_is_enqueued_in_the_callers_transaction(app, box, tmp_path):
 
 
 def test_stored_arguments_that_no_longer_validate_are_dead_lettered_with_the_field(app, box):
-    task, seen = recorder(app, Order)
+    task, received = recorder(app, Order)
     order = {"order_id": str(ID), "lines": []}
     payloads = {
         "value.lines.0.price:": {"value": order | {"lines": [{"price": "hunter2"}]}},
@@ -191,7 +191,7 @@ def test_stored_arguments_that_no_longer_validate_are_dead_lettered_with_the_fie
     }
     jobs = {field: app.enqueue(task.name, payload, key=field) for field, payload in payloads.items()}
     box.drain(may_die=True)
-    assert seen == []
+    assert received == []
     assert [(letter.category, letter.attempts) for letter in box.dead_letters()] == [("payload_invalid", 1)] * len(jobs)
     for field, job in jobs.items():
         history = repr(app.operations.timeline(job.delivery_id))
@@ -200,7 +200,7 @@ def test_stored_arguments_that_no_longer_validate_are_dead_lettered_with_the_fie
 
 
 def test_context_parameter_and_direct_calls(app, box):
-    seen = []
+    results = []
 
     @app.task
     def inner(ctx: Context | None, number: int):
@@ -210,14 +210,14 @@ def test_context_parameter_and_direct_calls(app, box):
     def outer(ctx: Context, number: int):
         if ctx.attempt == 1:
             raise Retry
-        seen.append(inner(number))
+        results.append(inner(number))
 
     assert inner(1) == (None, 1)
     with pytest.raises(InvalidInput):
         outer(1)
     outer.enqueue(5)
     box.drain()
-    assert seen == [(2, 5)]
+    assert results == [(2, 5)]
     assert len(box.deliveries()) == 1
 
 

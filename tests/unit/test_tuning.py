@@ -26,7 +26,7 @@ POLICY = Policy(max_attempts=10, jitter="none")
 OUTCOMES = {"+": "delivered", "-": "retryable", "x": "permanent"}
 
 
-class Story:
+class HistoryBuilder:
     """Builds a history. In a script, ``-`` is a failure, ``+`` a success and ``x`` a permanent failure."""
 
     def __init__(self, incidents=()):
@@ -63,103 +63,103 @@ def codes(advice):
 
 
 def test_pending_deliveries_are_censored_and_rejected_ones_are_not():
-    recovery = Story(["-", "-+", "-x", "--", "--+"]).recovery
+    recovery = HistoryBuilder(["-", "-+", "-x", "--", "--+"]).recovery
     # Of the four that reach attempt 2, one recovers and one is rejected. The other half recovers at attempt 3.
     assert [(row.rate, row.cumulative) for row in recovery.by_attempt()] == [(0.25, 0.25), (1, 0.75)]
 
 
 def test_a_censored_geometric_tail_is_estimated_within_its_interval():
-    chance, story = random.Random(1), Story()
+    rng, builder = random.Random(1), HistoryBuilder()
     for _ in range(2000):
-        failures = next(n for n in range(1, 99) if chance.random() < 0.5)
-        story.incident(("-" * failures + "+")[: chance.randint(1, 10)])
-    for row in story.recovery.by_attempt()[:4]:
+        failures = next(n for n in range(1, 99) if rng.random() < 0.5)
+        builder.incident(("-" * failures + "+")[: rng.randint(1, 10)])
+    for row in builder.recovery.by_attempt()[:4]:
         low, high = row.interval
         assert low < 1 - 0.5 ** (row.attempt - 1) < high < low + 0.06
-    assert advise(story.recovery, 0.9).recommendation.max_attempts == 5
+    assert advise(builder.recovery, 0.9).recommendation.max_attempts == 5
 
 
 def test_a_large_outage_counts_once_and_its_cost_is_reported():
-    story = Story(["-+"] * 199)
-    story.incident("-------+", size=1000)
-    advice = advise(story.recovery)
+    builder = HistoryBuilder(["-+"] * 199)
+    builder.incident("-------+", size=1000)
+    advice = advise(builder.recovery)
     assert (advice.recommendation.max_attempts, advice.recommendation.recoveries_lost) == (2, 1000)
     assert advice.recommendation.attempts_interval == (2, 8)
     assert "large_incident" in codes(advice)
-    assert advise(story.recovery, 1).recommendation.max_attempts == 8
+    assert advise(builder.recovery, 1).recommendation.max_attempts == 8
     # Each further recovery costs six attempts.
-    assert [advise(story.recovery, touch_cost=cost).recommendation.max_attempts for cost in (5, 7)] == [2, 8]
+    assert [advise(builder.recovery, touch_cost=cost).recommendation.max_attempts for cost in (5, 7)] == [2, 8]
 
 
 def test_a_partial_outage_is_one_incident_but_background_failures_are_many():
-    story = Story()
+    builder = HistoryBuilder()
     for window in range(30):
         for number in range(20):
-            story.add("-+" if number < (12 if 10 <= window < 20 else 1) else "+")
-            story.now += 15 * SECOND
-    assert story.recovery.incidents == 21
+            builder.add("-+" if number < (12 if 10 <= window < 20 else 1) else "+")
+            builder.now += 15 * SECOND
+    assert builder.recovery.incidents == 21
 
 
 def test_successes_at_another_destination_do_not_split_an_outage():
-    story = Story()
+    builder = HistoryBuilder()
     for _ in range(40):
-        story.incident("--", destination="down")
-    assert story.recovery.incidents == 1
+        builder.incident("--", destination="down")
+    assert builder.recovery.incidents == 1
 
 
 @pytest.mark.parametrize(
-    ("others", "cause", "verdict"),
+    ("unrecovered_script", "cause", "verdict"),
     [("---", None, "unfinished"), ("-", "age_exhausted", "cut_off"), ("-" * 10, "attempts_exhausted", "recommended")],
 )
-def test_unrecovered_deliveries_prevent_advice_until_recovery_levels_off(others, cause, verdict):
-    story = Story(["-+"] * 40)
+def test_unrecovered_deliveries_prevent_advice_until_recovery_levels_off(unrecovered_script, cause, verdict):
+    builder = HistoryBuilder(["-+"] * 40)
     for _ in range(5):
-        story.incident(others, cause=cause)
-    assert advise(story.recovery).verdict == verdict
+        builder.incident(unrecovered_script, cause=cause)
+    assert advise(builder.recovery).verdict == verdict
 
 
 def test_failures_that_never_recover_give_no_advice():
-    assert advise(Story(["-" * 10] * 40).recovery).verdict == "no_recoveries"
+    assert advise(HistoryBuilder(["-" * 10] * 40).recovery).verdict == "no_recoveries"
 
 
 def test_the_age_budget_covers_deliveries_that_waited_without_failing():
-    story = Story(["-+"] * 40)
-    assert advise(story.recovery).recommendation.max_age_us == HOUR
-    story.add("+", wait=5 * HOUR)
-    assert advise(story.recovery).recommendation.max_age_us == 6 * HOUR
-    story.add("", cause="age_exhausted")
-    assert advise(story.recovery).recommendation.max_age_us == 2 * DAY
+    builder = HistoryBuilder(["-+"] * 40)
+    assert advise(builder.recovery).recommendation.max_age_us == HOUR
+    builder.add("+", wait=5 * HOUR)
+    assert advise(builder.recovery).recommendation.max_age_us == 6 * HOUR
+    builder.add("", cause="age_exhausted")
+    assert advise(builder.recovery).recommendation.max_age_us == 2 * DAY
 
 
 @pytest.mark.promise("tune-age-floor")
 @pytest.mark.parametrize(("current", "recommended"), [("2d", HOUR), ("90s", 90 * SECOND)])
 def test_quick_recoveries_do_not_make_deliveries_expire_during_a_restart(current, recommended):
-    recovery = RecoveryEstimate(Story(["-+"] * 40).history, replace(POLICY, max_age=current))
+    recovery = RecoveryEstimate(HistoryBuilder(["-+"] * 40).history, replace(POLICY, max_age=current))
     assert advise(recovery).recommendation.max_age_us == recommended
 
 
 def test_failures_with_another_backoff_are_left_out():
-    story = Story(["-+"] * 40)
-    story.incident("------+", policy=replace(POLICY, base="1ms"))
-    story.incident("--+", policy=replace(POLICY, max_attempts=3, cap="2s"))
-    advice = advise(story.recovery)
+    builder = HistoryBuilder(["-+"] * 40)
+    builder.incident("------+", policy=replace(POLICY, base="1ms"))
+    builder.incident("--+", policy=replace(POLICY, max_attempts=3, cap="2s"))
+    advice = advise(builder.recovery)
     assert advice.recommendation.max_attempts == 3
     assert "other_backoff" in codes(advice)
 
 
 def test_the_cost_of_each_cap_counts_finished_deliveries():
-    points = tradeoffs(Story(["-+", "--+", "-"]).recovery)
+    points = tradeoffs(HistoryBuilder(["-+", "--+", "-"]).recovery)
     assert points == [pytest.approx((2, 7 / 5, 1 / 5, SECOND)), pytest.approx((3, 8 / 5, 0, 3 * SECOND))]
 
 
 def test_a_scenario_separates_outages_from_background_failures():
-    story = Story(["--+"] * 10 + ["x"] * 5)
-    story.incident("-------+", size=19)
-    finding = TuningFinding(None, story.recovery, advise(story.recovery), None)
+    builder = HistoryBuilder(["--+"] * 10 + ["x"] * 5)
+    builder.incident("-------+", size=19)
+    finding = TuningFinding(None, builder.recovery, advise(builder.recovery), None)
     scenario = parse(scenario_text(finding, BreakerRules(), None))
     assert (scenario.deliveries, scenario.failures.invalid, scenario.policies) == (50, 0.1, {"current": POLICY})
-    assert [(one.at, one.duration) for one in scenario.outages] == [(30 * HOUR, 64 * SECOND)]
-    assert [(one.share, one.attempts) for one in scenario.failures.recovery] == [(0.2, 2)]
+    assert [(outage.at, outage.duration) for outage in scenario.outages] == [(30 * HOUR, 64 * SECOND)]
+    assert [(recovery.share, recovery.attempts) for recovery in scenario.failures.recovery] == [(0.2, 2)]
 
 
 def test_the_code_and_the_setting_keep_the_rest_of_the_policy():

@@ -15,20 +15,20 @@ from redrive.config.settings import load
 @pytest.mark.promise("policy-times")
 @pytest.mark.parametrize("field", ["lease_s", "poll_s", "drain_s", "reap_s"])
 @pytest.mark.parametrize("time", [90, 90.0, "90", "1m30s", "90000ms", timedelta(seconds=90)], ids=repr)
-def test_times_read_as_everywhere(field: str, time: Any) -> None:
+def test_duration_fields_accept_numbers_text_and_timedelta(field: str, time: Any) -> None:
     settings = WorkerSettings(**{field: time})
     assert getattr(settings, field) == 90
     assert settings == WorkerSettings(**{field: 90}) == replace(settings)
 
 
 @pytest.mark.parametrize("time", [None, True, "soon", float("nan"), -1, "2h", timedelta(days=1)], ids=repr)
-def test_a_lease_that_makes_no_sense_is_refused(time: Any) -> None:
+def test_invalid_lease_duration_is_refused(time: Any) -> None:
     with pytest.raises(InvalidInput) as caught:
         WorkerSettings(lease_s=time)
     assert caught.value.param == "lease"
 
 
-def test_what_is_left_out_is_as_it_was() -> None:
+def test_defaults_apply_and_zero_threads_is_refused() -> None:
     settings = WorkerSettings()
     assert (settings.slots, settings.children, settings.thread_limit, settings.breaker) == (100, 8, 100, BreakerRules())
     with pytest.raises(ConfigError):
@@ -45,7 +45,7 @@ def synchronous(context: Context, payload: Any) -> None:
 
 @pytest.mark.promise("job-few-threads")
 @pytest.mark.parametrize(
-    ("given", "slots", "threads"),
+    ("options", "slots", "threads"),
     [
         ({}, 16, 16),
         ({"lease_s": 60}, 16, 16),
@@ -55,12 +55,10 @@ def synchronous(context: Context, payload: Any) -> None:
         ({"threads": 8}, 100, 8),
     ],
 )
-def test_handlers_that_need_threads_get_few_unless_told_otherwise(
-    given: dict[str, Any], slots: int, threads: int
-) -> None:
-    app = Redrive(worker=WorkerSettings(**given))
+def test_sync_handlers_lower_the_default_slot_count(options: dict[str, Any], slots: int, threads: int) -> None:
+    app = Redrive(worker=WorkerSettings(**options))
     app.handler("async")(asynchronous)
-    assert app.worker_settings == WorkerSettings(**given)
+    assert app.worker_settings == WorkerSettings(**options)
     app.handler("sync")(synchronous)
     app.worker_settings = replace(app.worker_settings, poll_s=2)
     assert (app.worker_settings.slots, app.worker_settings.thread_limit) == (slots, threads)

@@ -84,11 +84,11 @@ class Operation:
         if not isinstance(actor, Actor):
             return
         permit(actor, self.role, self.action)
-        for kind, allowed, needed in (
+        for kind, allowed, required_partition in (
             ("tenants", actor.tenants, BY_TENANT),
             ("event types", actor.event_types, BY_EVENT_TYPE),
         ):
-            if allowed is not None and self.partition < needed:
+            if allowed is not None and self.partition < required_partition:
                 raise Forbidden(
                     f"access to all {kind} is required to {self.action}; {actor} is limited to "
                     + ", ".join(sorted(allowed)),

@@ -46,20 +46,20 @@ def tenants(actor: str, tenant: str | None = None) -> frozenset[str] | None:
 
 def only_tenant(actor: str, tenant: str | None = None) -> str | None:
     """Return the one tenant that a call covers, or None for all. Raises :class:`InvalidInput` if it covers several."""
-    covered = tenants(actor, tenant)
-    if covered is not None and len(covered) != 1:
+    tenant_scope = tenants(actor, tenant)
+    if tenant_scope is not None and len(tenant_scope) != 1:
         raise InvalidInput(
             "tenant is required because you have access to several tenants",
             param="tenant",
-            hint=f"one of: {', '.join(sorted(covered))}",
+            hint=f"one of: {', '.join(sorted(tenant_scope))}",
         )
-    return None if covered is None else min(covered)
+    return None if tenant_scope is None else min(tenant_scope)
 
 
 def owner(actor: str, tenant: str) -> str:
     """Return the tenant of a new object: ``tenant`` if it was passed, the actor's only tenant, or ``default``."""
-    covered = tenants(actor, tenant)
-    if covered is None or "default" in covered:
+    tenant_scope = tenants(actor, tenant)
+    if tenant_scope is None or "default" in tenant_scope:
         return "default"
     return only_tenant(actor, tenant) or "default"
 
@@ -92,25 +92,28 @@ def deliveries(tx: Tx, actor: str, delivery_ids: Sequence[str], tenant: str | No
     from redrive.ledger.queries import search  # importing SQLAlchemy doubles CLI startup time
 
     seqs = search.known_seqs(tx, delivery_ids)
-    known = [seq for seq in seqs.values() if seq is not None]
-    visible = _visible_seqs(tx, actor, tenant, known) if tenant is not None or is_confined(actor) else set(known)
+    known_seqs = [seq for seq in seqs.values() if seq is not None]
+    visible_seqs = (
+        _visible_seqs(tx, actor, tenant, known_seqs) if tenant is not None or is_confined(actor) else set(known_seqs)
+    )
     for delivery_id, seq in seqs.items():
-        if seq not in visible:
+        if seq not in visible_seqs:
             raise timeline.missing(delivery_id)
-    return known
+    return known_seqs
 
 
 def _visible_seqs(tx: Tx, actor: str, tenant: str | None, seqs: Sequence[int]) -> set[int]:
     """Filter deliveries by scope. One that ledger retention has deleted has no known tenant, so it is left out."""
     steady(tx)
-    covered, patterns = tenants(actor, tenant), event_types_of(actor)
+    tenant_scope, patterns = tenants(actor, tenant), event_types_of(actor)
     return {
         seq
-        for first in range(0, len(seqs), _BATCH_SIZE)
-        for seq, its_tenant, its_type in tx.rows(
-            sql("delivery_owners"), (int_array(tx, seqs[first : first + _BATCH_SIZE]),)
+        for start in range(0, len(seqs), _BATCH_SIZE)
+        for seq, row_tenant, row_type in tx.rows(
+            sql("delivery_owners"), (int_array(tx, seqs[start : start + _BATCH_SIZE]),)
         )
-        if (covered is None or its_tenant in covered) and (patterns is None or sees(actor, its_tenant, its_type))
+        if (tenant_scope is None or row_tenant in tenant_scope)
+        and (patterns is None or sees(actor, row_tenant, row_type))
     }
 
 
@@ -145,8 +148,8 @@ def narrow(tx: Tx, actor: str, filters: Filters) -> Filters:
     If the actor has several tenants and the filters name none, the result still matches every tenant. Then check each
     match with :func:`~redrive.domain.actor.sees`.
     """
-    covered = tenants(actor, filters.tenant)
-    tenant = min(covered) if covered is not None and len(covered) == 1 else None
+    tenant_scope = tenants(actor, filters.tenant)
+    tenant = min(tenant_scope) if tenant_scope is not None and len(tenant_scope) == 1 else None
     for name in (filters.event_type, *(filters.event_types or ())):
         if name is not None:
             event_type(actor, name)
@@ -163,9 +166,9 @@ def narrow(tx: Tx, actor: str, filters: Filters) -> Filters:
 
 def visible_destinations(tx: Tx, actor: str, tenant: str | None = None) -> list[DestinationRow]:
     """List the destinations in scope, including removed ones, ordered by tenant and name."""
-    covered = tenants(actor, tenant)
-    names: Sequence[str | None] = [None] if covered is None else sorted(covered)
-    return _subscribers(tx, actor, [row for name in names for row in destinations.listed(tx, name)])
+    tenant_scope = tenants(actor, tenant)
+    names: Sequence[str | None] = [None] if tenant_scope is None else sorted(tenant_scope)
+    return _filter_subscribers(tx, actor, [row for name in names for row in destinations.listed(tx, name)])
 
 
 def find_destination(tx: Tx, actor: str, name: str, tenant: str | None = None) -> DestinationRow | None:
@@ -174,13 +177,17 @@ def find_destination(tx: Tx, actor: str, name: str, tenant: str | None = None) -
     If ``tenant`` is None, a name is searched in all of the actor's tenants, and raises :class:`InvalidInput` if several
     use it. If it is ``DEFAULT_TENANT``, a name is searched only in the actor's only tenant, or else in ``default``.
     """
-    covered = tenants(actor, tenant)
+    tenant_scope = tenants(actor, tenant)
     row = destinations.find(tx, name) if name.startswith("dst_") else None
-    if row is not None and (covered is None or row.tenant in covered) and _subscribers(tx, actor, [row]):
+    if (
+        row is not None
+        and (tenant_scope is None or row.tenant in tenant_scope)
+        and _filter_subscribers(tx, actor, [row])
+    ):
         return row
-    if tenant is DEFAULT_TENANT and (covered is None or len(covered) != 1):
-        covered = frozenset({"default"}) & (covered or {"default"})
-    rows = _subscribers(tx, actor, _named(tx, name, covered))
+    if tenant is DEFAULT_TENANT and (tenant_scope is None or len(tenant_scope) != 1):
+        tenant_scope = frozenset({"default"}) & (tenant_scope or {"default"})
+    rows = _filter_subscribers(tx, actor, _destinations_named(tx, name, tenant_scope))
     if len(rows) > 1:
         owners = sorted(row.tenant for row in rows)
         raise InvalidInput(
@@ -196,16 +203,18 @@ def destination(tx: Tx, actor: str, name: str, tenant: str | None = None) -> Des
     row = find_destination(tx, actor, name, tenant)
     if row is not None:
         return row
-    covered = tenants(actor, tenant)
-    searched = min(covered) if covered is not None and len(covered) == 1 else None
-    if searched is None and tenant is DEFAULT_TENANT and not name.startswith("dst_"):
-        searched = owner(actor, tenant)
-    may_suggest = event_types_of(actor) is None and (searched is not None or covered is None)
-    similar = gate_names.near(tx, Gate(GateKind.DESTINATION, name), searched) if may_suggest else None
+    tenant_scope = tenants(actor, tenant)
+    searched_tenant = min(tenant_scope) if tenant_scope is not None and len(tenant_scope) == 1 else None
+    if searched_tenant is None and tenant is DEFAULT_TENANT and not name.startswith("dst_"):
+        searched_tenant = owner(actor, tenant)
+    may_suggest = event_types_of(actor) is None and (searched_tenant is not None or tenant_scope is None)
+    suggestion = gate_names.near(tx, Gate(GateKind.DESTINATION, name), searched_tenant) if may_suggest else None
     raise NotFound(
-        f"there is no destination {name!r}" if searched is None else f"tenant {searched!r} has no destination {name!r}",
+        f"there is no destination {name!r}"
+        if searched_tenant is None
+        else f"tenant {searched_tenant!r} has no destination {name!r}",
         param="name" if tenant is not None else "destination",
-        hint=(f"did you mean {similar}? " if similar else "")
+        hint=(f"did you mean {suggestion}? " if suggestion else "")
         + "to see all destinations, run: redrive destination list",
     )
 
@@ -233,21 +242,23 @@ def destination_key(tx: Tx, actor: str, name: str, tenant: str | None = None, ha
     return row.destination_id
 
 
-def _named(tx: Tx, name: str, covered: Collection[str] | None) -> list[DestinationRow]:
-    if covered is None:
+def _destinations_named(tx: Tx, name: str, tenant_scope: Collection[str] | None) -> list[DestinationRow]:
+    if tenant_scope is None:
         return [DestinationRow._make(row) for row in tx.rows(sql("destinations_named"), (name,))]
-    return [row for tenant in covered if (row := destinations.find_named(tx, tenant, name)) is not None]
+    return [row for tenant in tenant_scope if (row := destinations.find_named(tx, tenant, name)) is not None]
 
 
-def _subscribers(tx: Tx, actor: str, rows: list[DestinationRow]) -> list[DestinationRow]:
+def _filter_subscribers(tx: Tx, actor: str, rows: list[DestinationRow]) -> list[DestinationRow]:
     """Keep the destinations that subscribe to any of the actor's event types."""
     patterns = event_types_of(actor)
     if patterns is None or not rows:
         return rows
-    allowed = [EventFilter.parse(text) for text in patterns]
+    allowed_filters = [EventFilter.parse(text) for text in patterns]
     overlaps: dict[str, bool] = {}
     for destination_id, text in tx.rows(sql("subscriptions")):
-        overlaps[destination_id] = overlaps.get(destination_id) or any(map(EventFilter.parse(text).overlaps, allowed))
+        overlaps[destination_id] = overlaps.get(destination_id) or any(
+            map(EventFilter.parse(text).overlaps, allowed_filters)
+        )
     return [row for row in rows if overlaps.get(row.destination_id, True)]  # no subscriptions means all events
 
 
@@ -297,7 +308,7 @@ def covers(actor: str, owners: Sequence[str], types: Sequence[str]) -> bool:
 def shares_replay(actor: str, view: RedriveView) -> bool:
     """Return whether a replay may include deliveries in the actor's scope, even if it includes others too."""
     owners, types = view.shown.get("tenants", ()), view.shown.get("event_types", [""])
-    covered = tenants_of(actor)
-    return (covered is None or len(owners) >= LISTED or not covered.isdisjoint(owners)) and (
+    tenant_scope = tenants_of(actor)
+    return (tenant_scope is None or len(owners) >= LISTED or not tenant_scope.isdisjoint(owners)) and (
         not isinstance(actor, Actor) or len(types) >= LISTED or any(actor.may_publish(name or None) for name in types)
     )

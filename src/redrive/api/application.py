@@ -73,20 +73,23 @@ class Api:
         if read_config:
             app.recovery = with_file_rules(app.recovery, app.url, app.environment)
         self._app = app
-        self._resolve = resolve_actor
+        self._resolve_actor = resolve_actor
         self._origin = origin
         self._quota = Quota(Rate.parse(rate))
-        self._refusals = DenialRecorder(app)
-        self._most_bytes = most_bytes or max(8 * _MIB, 2 * app.max_payload_bytes)
-        self._own: dict[str, Redrive] = {}
+        self._denial_log = DenialRecorder(app)
+        self._max_body_bytes = most_bytes or max(8 * _MIB, 2 * app.max_payload_bytes)
+        self._apps_by_actor: dict[str, Redrive] = {}
         self._token_pool = ThreadPoolExecutor(_TOKEN_THREADS, "redrive-api-tokens")
         paths: dict[str, dict[str, ApiRoute]] = {}
-        for row in routes():
-            paths.setdefault(row.path, {})[row.method] = row
-        named_first = sorted(paths, key=lambda path: [part.startswith("{") for part in path.split("/")])
-        found = [Route(BELOW + path, _PathHandler(self, paths[path])) for path in named_first]
-        public = [Route(f"{BELOW}/openapi.json", _described), Route(f"{BELOW}/errors/{{code}}", _explained)]
-        self._router = Router([*public, *found], redirect_slashes=False, default=_not_found)
+        for route in routes():
+            paths.setdefault(route.path, {})[route.method] = route
+        ordered_paths = sorted(paths, key=lambda path: [part.startswith("{") for part in path.split("/")])
+        api_routes = [Route(BELOW + path, _PathHandler(self, paths[path])) for path in ordered_paths]
+        public_routes = [
+            Route(f"{BELOW}/openapi.json", _serve_openapi),
+            Route(f"{BELOW}/errors/{{code}}", _serve_error_doc),
+        ]
+        self._router = Router([*public_routes, *api_routes], redirect_slashes=False, default=_not_found)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         await self._router(scope, receive, send)
@@ -96,17 +99,17 @@ class Api:
         caller: Caller | None = None
         try:
             with self._quota.place():
-                row = by_method.get("GET" if request.method == "HEAD" else request.method)
-                if row is None:
+                route = by_method.get("GET" if request.method == "HEAD" else request.method)
+                if route is None:
                     raise errors.MethodNotAllowed(f"method not allowed for {request.url.path[:200]}")
-                guest = None if self._resolve is None else await resolved(self._resolve, request)
-                caller = self._caller(
-                    request, await self._authenticate(request) if guest is None else _api_actor(guest)
+                host_actor = None if self._resolve_actor is None else await resolved(self._resolve_actor, request)
+                caller = self._make_caller(
+                    request, await self._authenticate(request) if host_actor is None else _api_actor(host_actor)
                 )
-                if guest is not None and row.method != "GET":
+                if host_actor is not None and route.method != "GET":
                     self._check_origin(request)
-                row.operation.authorize(caller.actor)  # before the body is read
-                return _success(await self._act(request, row, caller))
+                route.operation.authorize(caller.actor)  # before the body is read
+                return _success_response(await self._call_view(request, route, caller))
         except errors.MethodNotAllowed as exc:
             return refused(request, exc, allow=", ".join(sorted(by_method)))
         except Forbidden as exc:
@@ -120,9 +123,11 @@ class Api:
         except ClientDisconnect:
             return Response(status_code=400)  # the client has disconnected
         except Exception as exc:
-            number = secrets.token_hex(6)
-            _log.exception("request %s: unexpected %s", number, type(exc).__name__)
-            return refused(request, errors.InternalError(f"internal error; search the server log for request {number}"))
+            error_id = secrets.token_hex(6)
+            _log.exception("request %s: unexpected %s", error_id, type(exc).__name__)
+            return refused(
+                request, errors.InternalError(f"internal error; search the server log for request {error_id}")
+            )
 
     def _check_origin(self, request: Request) -> None:
         """Raise :class:`Forbidden` for a cross-site request.
@@ -144,75 +149,79 @@ class Api:
                 param="authorization",
                 hint="create a token: redrive token create --role operator",
             )
-        looking = asyncio.get_running_loop().run_in_executor(
+        actor_future = asyncio.get_running_loop().run_in_executor(
             self._token_pool, self._app.tokens.authenticate, secret.strip()
         )
-        return await looking
+        return await actor_future
 
-    def _caller(self, request: Request, actor: Actor) -> Caller:
+    def _make_caller(self, request: Request, actor: Actor) -> Caller:
         self._quota.charge(actor)
-        app = self._own.get(actor)
+        app = self._apps_by_actor.get(actor)
         if app is None or app.ledger is not self._app.ledger:
-            if len(self._own) >= 1_000:
-                self._own.clear()
-            app = self._own[str(actor)] = self._app.attributed_to("api", f"api:{actor}"[:200].rstrip())
+            if len(self._apps_by_actor) >= 1_000:
+                self._apps_by_actor.clear()
+            app = self._apps_by_actor[str(actor)] = self._app.attributed_to("api", f"api:{actor}"[:200].rstrip())
         return Caller(app, actor, request.headers.get("if-match"))
 
-    def _audit_denial(self, caller: Caller, doing: str, exc: Forbidden) -> None:
+    def _audit_denial(self, caller: Caller, action: str, exc: Forbidden) -> None:
         try:
-            self._refusals.tell(caller.actor, doing[:200], exc.message)
-        except RedriveError as failed:
-            _log.warning("could not record a denied request in the audit log: %s", failed)
+            self._denial_log.tell(caller.actor, action[:200], exc.message)
+        except RedriveError as audit_error:
+            _log.warning("could not record a denied request in the audit log: %s", audit_error)
 
-    async def _act(self, request: Request, row: ApiRoute, caller: Caller) -> Any:
-        given = await self._given(request, row)
-        if RESTRICT in given:
-            caller.restrict(given.pop(RESTRICT))
-            row.operation.authorize(caller.actor)
-        if row.is_async:
-            return await row.act(caller, row.fields.read(given, "", caller))
-        return await run_in_threadpool(lambda: row.act(caller, row.fields.read(given, "", caller)))
+    async def _call_view(self, request: Request, route: ApiRoute, caller: Caller) -> Any:
+        params = await self._read_params(request, route)
+        if RESTRICT in params:
+            caller.restrict(params.pop(RESTRICT))
+            route.operation.authorize(caller.actor)
+        if route.is_async:
+            return await route.act(caller, route.fields.read(params, "", caller))
+        return await run_in_threadpool(lambda: route.act(caller, route.fields.read(params, "", caller)))
 
-    async def _given(self, request: Request, row: ApiRoute) -> dict[str, Any]:
+    async def _read_params(self, request: Request, route: ApiRoute) -> dict[str, Any]:
         """Merge the path parameters with the query string or JSON body."""
-        if row.method == "GET":
-            given = from_query(row.fields.shapes, request.query_params.multi_items())
+        if route.method == "GET":
+            params = from_query(route.fields.shapes, request.query_params.multi_items())
         else:
-            given = await self._body(request, empty=set(row.fields.required) <= set(row.in_path))
-        path = request.path_params
-        if twice := given.keys() & path.keys():
-            raise errors.BadRequest(f"{min(twice)} is already in the path; remove the duplicate", param=min(twice))
-        return {**given, **path}
+            params = await self._read_body(request, allow_empty=set(route.fields.required) <= set(route.in_path))
+        path_params = request.path_params
+        if duplicates := params.keys() & path_params.keys():
+            raise errors.BadRequest(
+                f"{min(duplicates)} is already in the path; remove the duplicate", param=min(duplicates)
+            )
+        return {**params, **path_params}
 
-    async def _body(self, request: Request, *, empty: bool) -> dict[str, Any]:
+    async def _read_body(self, request: Request, *, allow_empty: bool) -> dict[str, Any]:
         body = bytearray()
         async for chunk in request.stream():
             body += chunk
-            if len(body) > self._most_bytes:
+            if len(body) > self._max_body_bytes:
                 raise PayloadTooLarge(
-                    f"the request body exceeds {self._most_bytes:,} bytes", hint="split it into smaller requests"
+                    f"the request body exceeds {self._max_body_bytes:,} bytes", hint="split it into smaller requests"
                 )
-        if not body and empty:
+        if not body and allow_empty:
             return {}
         if request.headers.get("content-type", "").partition(";")[0].strip().lower() != "application/json":
             raise errors.UnsupportedMediaType(
                 "the body must be JSON, with Content-Type: application/json", param="content-type"
             )
         try:
-            found = parse_json_bytes(as_utf8(bytes(body)), unique_keys=True)
+            parsed_body = parse_json_bytes(as_utf8(bytes(body)), unique_keys=True)
         except PayloadInvalid as exc:
             raise errors.BadRequest(exc.message.replace("the payload", "the body", 1)) from None
-        if not isinstance(found, dict):
+        if not isinstance(parsed_body, dict):
             raise errors.BadRequest("the body must be an object")
-        return found
+        return parsed_body
 
 
-def _api_actor(guest: Actor) -> Actor:
+def _api_actor(host_actor: Actor) -> Actor:
     """Copy a user authenticated by the host application, so that the audit log attributes its actions to the API.
 
     The host may use the same authentication callback for the console.
     """
-    return Actor(guest, guest.role, "api", guest.tenants, guest.event_types).within(guest.selected_tenant)
+    return Actor(host_actor, host_actor.role, "api", host_actor.tenants, host_actor.event_types).within(
+        host_actor.selected_tenant
+    )
 
 
 class _PathHandler:
@@ -227,39 +236,41 @@ class _PathHandler:
         await response(scope, receive, send)
 
 
-def _success(found: Any) -> Response:
+def _success_response(result: Any) -> Response:
     headers = dict(_HEADERS)
-    if isinstance(found, TaggedResponse):
-        headers["etag"] = found.etag
-        found = found.value
-    return _json(told(found), 200, headers)
+    if isinstance(result, TaggedResponse):
+        headers["etag"] = result.etag
+        result = result.value
+    return _json_response(told(result), 200, headers)
 
 
-def refused(request: Request, exc: RedriveError, **more: str) -> Response:
+def refused(request: Request, exc: RedriveError, **extra_headers: str) -> Response:
     """Build the error response for an exception."""
-    below = str(request.scope.get("root_path", "")).rstrip("/") + BELOW
-    return _json(errors.document(exc, below), exc.http_status, {**_HEADERS, **dict(errors.headers(exc)), **more})
+    base_path = str(request.scope.get("root_path", "")).rstrip("/") + BELOW
+    return _json_response(
+        errors.document(exc, base_path), exc.http_status, {**_HEADERS, **dict(errors.headers(exc)), **extra_headers}
+    )
 
 
-def _json(value: Any, status: int, headers: Mapping[str, str]) -> Response:
+def _json_response(value: Any, status: int, headers: Mapping[str, str]) -> Response:
     body = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
     return Response(body, status, headers, "application/json")
 
 
 @cache
-def _description(root: str) -> bytes:
+def _openapi_json(root: str) -> bytes:
     """Serialize the OpenAPI document. Cached because the endpoint is unauthenticated."""
     return json.dumps(openapi(root), ensure_ascii=False, separators=(",", ":")).encode()
 
 
-async def _described(request: Request) -> Response:
+async def _serve_openapi(request: Request) -> Response:
     root = str(request.scope.get("root_path", "")).rstrip("/")
-    return Response(_description(root), 200, _HEADERS, "application/json")
+    return Response(_openapi_json(root), 200, _HEADERS, "application/json")
 
 
-async def _explained(request: Request) -> Response:
+async def _serve_error_doc(request: Request) -> Response:
     try:
-        return _json(errors.explained(request.path_params["code"]), 200, _HEADERS)
+        return _json_response(errors.explained(request.path_params["code"]), 200, _HEADERS)
     except NotFound as exc:
         return refused(request, exc)
 

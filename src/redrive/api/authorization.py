@@ -56,15 +56,15 @@ class Caller:
         """Apply the ``restrict`` parameter: an object, or its JSON text in a query string."""
         with contextlib.suppress(TypeError, ValueError, RecursionError):
             value = json.loads(value)
-        request, actor = _RESTRICTION.read(value, RESTRICT, self), self.actor
+        restriction, actor = _RESTRICTION.read(value, RESTRICT, self), self.actor
         tenants, types = actor.tenants, actor.event_types
-        if request.tenants is not None:
-            tenants = frozenset(lookup.owner(actor, tenant) for tenant in request.tenants)
-        if request.event_types is not None:
-            types = frozenset(lookup.event_type(actor, pattern) for pattern in request.event_types)
-        role = min(actor.role, Role.read(request.role))
-        restricted = Actor(actor, role, actor.source, tenants, types)
-        self.actor = restricted.within(actor.selected_tenant).within(request.selected_tenant)
+        if restriction.tenants is not None:
+            tenants = frozenset(lookup.owner(actor, tenant) for tenant in restriction.tenants)
+        if restriction.event_types is not None:
+            types = frozenset(lookup.event_type(actor, pattern) for pattern in restriction.event_types)
+        role = min(actor.role, Role.read(restriction.role))
+        restricted_actor = Actor(actor, role, actor.source, tenants, types)
+        self.actor = restricted_actor.within(actor.selected_tenant).within(restriction.selected_tenant)
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,43 +79,43 @@ _RESTRICTION: Final = RequestSchemas().fields(_Restriction)
 
 
 @contextlib.contextmanager
-def _at(where: str) -> Iterator[None]:
+def _errors_for_param(param: str) -> Iterator[None]:
     """Attribute a lookup's error to a request parameter."""
     try:
         yield
     except (Forbidden, InvalidInput) as exc:
-        exc.param = where
+        exc.param = param
         raise
 
 
-def _tenant(value: Any, where: str, caller: Caller) -> str | None:
-    return None if value is None else check_label(value, where)
+def _parse_tenant(value: Any, param: str, caller: Caller) -> str | None:
+    return None if value is None else check_label(value, param)
 
 
-def _owner(value: Any, where: str, caller: Caller) -> str:
+def _parse_owner(value: Any, param: str, caller: Caller) -> str:
     """Return the tenant that will own a new resource."""
-    with _at(where):
-        return lookup.owner(caller.actor, _tenant(value, where, caller) or DEFAULT_TENANT)
+    with _errors_for_param(param):
+        return lookup.owner(caller.actor, _parse_tenant(value, param, caller) or DEFAULT_TENANT)
 
 
-def _destination_owner(value: Any, where: str, caller: Caller) -> str:
-    return caller.unaliased(_tenant(value, where, caller)) or DEFAULT_TENANT
+def _parse_destination_owner(value: Any, param: str, caller: Caller) -> str:
+    return caller.unaliased(_parse_tenant(value, param, caller)) or DEFAULT_TENANT
 
 
-_NAME: Final = {"type": "string", "minLength": 1, "maxLength": 200}
+_NAME_SCHEMA: Final = {"type": "string", "minLength": 1, "maxLength": 200}
 Whose = Annotated[
     str | None,
-    FieldFormat(_NAME, _tenant),
+    FieldFormat(_NAME_SCHEMA, _parse_tenant),
     says("Filter by tenant. Defaults to all tenants, or to the token's only tenant."),
 ]
 Owner = Annotated[
     str,
-    FieldFormat(_NAME, _owner, lambda caller: _owner(None, "tenant", caller)),
+    FieldFormat(_NAME_SCHEMA, _parse_owner, lambda caller: _parse_owner(None, "tenant", caller)),
     says("Owning tenant. Defaults to the token's only tenant, or else to `default`."),
 ]
 DestinationOwner = Annotated[
     str,
-    FieldFormat(_NAME, _destination_owner, lambda caller: DEFAULT_TENANT),
+    FieldFormat(_NAME_SCHEMA, _parse_destination_owner, lambda caller: DEFAULT_TENANT),
     says(
         "Tenant that owns the destination. Without it, a name belongs to the tenant `default`. For a token with one "
         "tenant, `default` means that tenant."
@@ -123,83 +123,83 @@ DestinationOwner = Annotated[
 ]
 
 
-def _event_type(value: Any, where: str, caller: Caller) -> str:
-    with _at(where):
-        return lookup.event_type(caller.actor, read_text(value, where, caller))
+def _parse_event_type(value: Any, param: str, caller: Caller) -> str:
+    with _errors_for_param(param):
+        return lookup.event_type(caller.actor, read_text(value, param, caller))
 
 
-EventType = Annotated[str, FieldFormat({"type": "string"}, _event_type)]
+EventType = Annotated[str, FieldFormat({"type": "string"}, _parse_event_type)]
 
 
-def _job_destination(value: Any, where: str, caller: Caller) -> str:
+def _parse_job_destination(value: Any, param: str, caller: Caller) -> str:
     """Parse a job's destination.
 
     Tenant-restricted callers may not name a webhook destination, because the job's failures would count against it.
     """
-    text = read_text(value, where, caller)
+    text = read_text(value, param, caller)
     if caller.actor.tenants is not None and text.startswith("dst_"):
-        raise Forbidden("a tenant-restricted caller cannot use a webhook destination ID for a job", param=where)
+        raise Forbidden("a tenant-restricted caller cannot use a webhook destination ID for a job", param=param)
     return text
 
 
-Towards = Annotated[str, FieldFormat({"type": "string"}, _job_destination)]
+Towards = Annotated[str, FieldFormat({"type": "string"}, _parse_job_destination)]
 
 
-def _id(prefix: str) -> FieldFormat:
+def _id_parser(prefix: str) -> FieldFormat:
     """Build the parser of an ID with this prefix."""
 
-    def read(value: Any, where: str, caller: Caller) -> str:
-        text = read_text(value, where, caller)
+    def read(value: Any, param: str, caller: Caller) -> str:
+        text = read_text(value, param, caller)
         try:
             return to_text(prefix, from_text(prefix, text))
         except InvalidInput as exc:
-            raise InvalidInput(f"{where}: {exc.message}", param=where) from None
+            raise InvalidInput(f"{param}: {exc.message}", param=param) from None
 
     return FieldFormat({"type": "string", "pattern": f"^{prefix}_[0-9A-Za-z]{{26}}$"}, read)
 
 
-DeliveryId = Annotated[str, _id("dlv"), says("Delivery ID.")]
-RedriveId = Annotated[str, _id("rdr"), says("Replay ID.")]
-_DESTINATION_ID: Final = _id("dst")
+DeliveryId = Annotated[str, _id_parser("dlv"), says("Delivery ID.")]
+RedriveId = Annotated[str, _id_parser("rdr"), says("Replay ID.")]
+_DESTINATION_ID: Final = _id_parser("dst")
 
 
-def _destination(value: Any, where: str, caller: Caller) -> Any:
-    text = read_text(value, where, caller)
-    return text.removeprefix("name:") if text.startswith("name:") else _DESTINATION_ID.read(text, where, caller)
+def _parse_destination(value: Any, param: str, caller: Caller) -> Any:
+    text = read_text(value, param, caller)
+    return text.removeprefix("name:") if text.startswith("name:") else _DESTINATION_ID.read(text, param, caller)
 
 
 DestinationName = Annotated[
     str,
-    FieldFormat({"type": "string"}, _destination),
+    FieldFormat({"type": "string"}, _parse_destination),
     says("Destination ID, or `name:` followed by the destination's name."),
 ]
 
 
 # Pause and limit scopes
 
-_GATES: Final = {kind.label: kind for kind in GateKind}
-_GATE: Final[Mapping[str, Any]] = {
+_GATE_KINDS: Final = {kind.label: kind for kind in GateKind}
+_GATE_SCHEMA: Final[Mapping[str, Any]] = {
     "type": "object",
-    "properties": {"kind": {"type": "string", "enum": list(_GATES)}, "name": {"type": "string", "maxLength": 200}},
+    "properties": {"kind": {"type": "string", "enum": list(_GATE_KINDS)}, "name": {"type": "string", "maxLength": 200}},
     "required": ["kind"],
     "additionalProperties": False,
 }
 
 
-def _gate(value: Any, where: str, caller: Caller) -> Gate:
-    if not isinstance(value, dict) or value.get("kind") not in _GATES or not value.keys() <= {"kind", "name"}:
+def _parse_gate(value: Any, param: str, caller: Caller) -> Gate:
+    if not isinstance(value, dict) or value.get("kind") not in _GATE_KINDS or not value.keys() <= {"kind", "name"}:
         raise InvalidInput(
-            f"{where} must be an object with a kind and a name",
-            param=where,
+            f"{param} must be an object with a kind and a name",
+            param=param,
             hint='for example: {"kind": "tenant", "name": "acme"}',
         )
-    kind, name = _GATES[value["kind"]], value.get("name", "")
+    kind, name = _GATE_KINDS[value["kind"]], value.get("name", "")
     if kind is GateKind.ALL:
         if name != "":
-            raise InvalidInput('omit name when kind is "all"', param=f"{where}.name")
+            raise InvalidInput('omit name when kind is "all"', param=f"{param}.name")
         return Gate(kind)
-    return Gate(kind, check_label(name, f"{where}.name"))
+    return Gate(kind, check_label(name, f"{param}.name"))
 
 
-AnyGate = Annotated[Gate, FieldFormat(_GATE, _gate), says("Scope of the limit.")]
-OwnGate = Annotated[Gate, FieldFormat(_GATE, _gate), says("Scope of the pause.")]
+AnyGate = Annotated[Gate, FieldFormat(_GATE_SCHEMA, _parse_gate), says("Scope of the limit.")]
+OwnGate = Annotated[Gate, FieldFormat(_GATE_SCHEMA, _parse_gate), says("Scope of the pause.")]

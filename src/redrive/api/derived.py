@@ -60,7 +60,7 @@ SERVICES: Final[Mapping[str, type]] = {
 }
 """The services that the API exposes, by their attribute path on ``Redrive`` and on ``Client``."""
 _PLACEHOLDERS: Final[Mapping[str, Any]] = {"delivery": DeliveryId, "destination": DestinationName, "redrive": RedriveId}
-_BY_TYPE: Final[Mapping[Any, Any]] = {Rate: Pace, Rate | None: Pace | None}
+_HINT_OVERRIDES: Final[Mapping[Any, Any]] = {Rate: Pace, Rate | None: Pace | None}
 
 
 def derived_routes() -> Iterator[ApiRoute]:
@@ -68,14 +68,14 @@ def derived_routes() -> Iterator[ApiRoute]:
     for attribute, service in SERVICES.items():
         for method in operations_of(service):
             if (endpoint := declaration_of(method).endpoint) is not None:
-                yield serve(endpoint.method, endpoint.path, _view(attribute, method, endpoint), method)
+                yield serve(endpoint.method, endpoint.path, _build_view(attribute, method, endpoint), method)
 
 
-def _view(attribute: str, method: Callable[..., Any], endpoint: Endpoint) -> Callable[[Caller, Any], Any]:
+def _build_view(attribute: str, method: Callable[..., Any], endpoint: Endpoint) -> Callable[[Caller, Any], Any]:
     """Build a view function that forwards a request to the method."""
     parameters, service_of = request_fields(method), attrgetter(attribute)
     result_type = get_type_hints(method)["return"]
-    response = _response_type(result_type, endpoint)
+    response_type = _response_type(result_type, endpoint)
 
     def view(caller: Caller, given: Any) -> Any:
         arguments = {}
@@ -88,13 +88,13 @@ def _view(attribute: str, method: Callable[..., Any], endpoint: Endpoint) -> Cal
             result = method(service_of(caller.app), **arguments, actor=caller.actor)
         if endpoint.page_key is not None:
             return page_of(result, given, endpoint.page_key)
-        return result if response is None else (get_origin(response) or response)(result)
+        return result if response_type is None else (get_origin(response_type) or response_type)(result)
 
     view.__name__ = endpoint.name
     view.__doc__ = wording(endpoint.name) or _description(method)
     view.__annotations__ = {
         "given": _request_type(method, endpoint),
-        "return": response or result_type,
+        "return": response_type or result_type,
     }
     return view
 
@@ -112,7 +112,7 @@ def _request_type(method: Callable[..., Any], endpoint: Endpoint) -> type:
         elif default is DEFAULT_TENANT:
             hint, default = DestinationOwner, MISSING
         else:
-            hint = _BY_TYPE.get(hint, hint)
+            hint = _HINT_OVERRIDES.get(hint, hint)
             if parameter.name.endswith("_us"):
                 hint, default = Time, _duration_text(default)
             if parameter.name in descriptions:
@@ -140,15 +140,15 @@ def _response_type(hint: Any, endpoint: Endpoint) -> Any:
 
 def _description(method: Callable[..., Any]) -> str:
     """Return the text of a docstring that precedes its sections, as Markdown."""
-    return _markdown(re.split(r"^\w+:\n", inspect.getdoc(method) or "", maxsplit=1, flags=re.MULTILINE)[0].strip())
+    return _to_markdown(re.split(r"^\w+:\n", inspect.getdoc(method) or "", maxsplit=1, flags=re.MULTILINE)[0].strip())
 
 
 def _argument_descriptions(method: Callable[..., Any]) -> dict[str, str]:
     """Return the entries of a docstring's ``Args`` section, by name."""
     section = re.search(r"^Args:\n((?:    .*\n?)+)", inspect.getdoc(method) or "", re.MULTILINE)
     entries = re.findall(r"^    (\w+): (.*(?:\n {8}.*)*)", section[1] if section else "", re.MULTILINE)
-    return {name: _markdown(" ".join(text.split())) for name, text in entries}
+    return {name: _to_markdown(" ".join(text.split())) for name, text in entries}
 
 
-def _markdown(text: str) -> str:
+def _to_markdown(text: str) -> str:
     return re.sub(r":\w+:`(?:~[\w.]+\.)?", "`", text).replace("``", "`")

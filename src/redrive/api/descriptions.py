@@ -18,34 +18,36 @@ from typing import Any, Final
 
 from redrive.domain.toml import parse_toml
 
-_SHARED: Final = {"settings": "Destination", "key": "event_id", "ListedWorker": "Worker"}
+_TABLE_ALIASES: Final = {"settings": "Destination", "key": "event_id", "ListedWorker": "Worker"}
 """Owners that use another owner's table."""
 
 
 @cache
-def _tables() -> dict[str, dict[str, str]]:
+def _load_tables() -> dict[str, dict[str, str]]:
     return parse_toml(files("redrive.api").joinpath("descriptions.toml").read_text("utf-8"), "descriptions.toml")
 
 
 def wording(name: str) -> str | None:
     """Return the description of a derived operation or response schema, if it differs from the derived text."""
-    return _tables()["derived"].get(name)
+    return _load_tables()["derived"].get(name)
 
 
 def describe(schema: Mapping[str, Any], owner: str = "") -> dict[str, Any]:
     """Return a copy of a schema with descriptions added to its properties, at any depth."""
-    result = dict(schema)
+    described_schema = dict(schema)
     if "properties" in schema:
-        result["properties"] = {name: describe_field(part, name, owner) for name, part in schema["properties"].items()}
+        described_schema["properties"] = {
+            name: describe_field(part, name, owner) for name, part in schema["properties"].items()
+        }
     if "items" in schema:
-        result["items"] = describe(schema["items"], owner)
+        described_schema["items"] = describe(schema["items"], owner)
     for union in schema.keys() & {"anyOf", "oneOf"}:
-        result[union] = [describe(part, owner) for part in schema[union]]
-    return result
+        described_schema[union] = [describe(part, owner) for part in schema[union]]
+    return described_schema
 
 
 def describe_field(schema: Mapping[str, Any], name: str, owner: str = "") -> dict[str, Any]:
     """Return a copy of a property's or parameter's schema with its description, if one is defined."""
-    table = _tables().get(_SHARED.get(owner, owner), {})
-    text = table.get(name) or schema.get("description") or _tables()["common"].get(name)
+    table = _load_tables().get(_TABLE_ALIASES.get(owner, owner), {})
+    text = table.get(name) or schema.get("description") or _load_tables()["common"].get(name)
     return describe(schema, name) | ({"description": text} if text else {})

@@ -116,25 +116,25 @@ def headers(exc: RedriveError) -> Iterator[tuple[str, str]]:
     """Yield the headers of an error response."""
     if isinstance(exc, Unauthenticated):
         yield "www-authenticate", "Bearer"
-    wait = getattr(exc, "retry_after_s", 1.0 if isinstance(exc, LedgerError) else None)
-    if wait is not None and exc.http_status in (429, 503):
-        yield "retry-after", str(max(1, math.ceil(wait)))
+    retry_after_s = getattr(exc, "retry_after_s", 1.0 if isinstance(exc, LedgerError) else None)
+    if retry_after_s is not None and exc.http_status in (429, 503):
+        yield "retry-after", str(max(1, math.ceil(retry_after_s)))
 
 
 def explained(code: str) -> dict[str, Any]:
     """Return the documentation of an error code, or raise :class:`NotFound`."""
-    for kind in _tree(RedriveError):
-        if kind.code == code:
-            status = kind.http_status
-            text = (inspect.getdoc(kind) or "").partition("\n\n")[0].replace("\n", " ")
+    for error_class in _walk_subclasses(RedriveError):
+        if error_class.code == code:
+            status = error_class.http_status
+            text = (inspect.getdoc(error_class) or "").partition("\n\n")[0].replace("\n", " ")
             return {"code": code, "type": TYPES.get(status, "invalid_request"), "status": status, "message": text}
     raise NotFound("unknown error code", param="code")
 
 
-def _tree(kind: type[RedriveError]) -> Iterator[type[RedriveError]]:
-    yield kind
-    for below in kind.__subclasses__():
-        yield from _tree(below)
+def _walk_subclasses(error_class: type[RedriveError]) -> Iterator[type[RedriveError]]:
+    yield error_class
+    for subclass in error_class.__subclasses__():
+        yield from _walk_subclasses(subclass)
 
 
 SCHEMA: Final[dict[str, Any]] = {

@@ -12,7 +12,7 @@ from redrive.domain import gates
 from redrive.domain.gates import Rate
 
 AT_ONCE: Final = 1_000
-_KNOWN: Final = 10_000
+_MAX_TRACKED_CALLERS: Final = 10_000
 
 
 class Quota:
@@ -21,29 +21,33 @@ class Quota:
     def __init__(self, rate: Rate, at_once: int = AT_ONCE) -> None:
         self._rate = rate
         self._burst = max(1, int(rate.per_second))
-        self._at_once = at_once
-        self._open = 0
-        self._full_ns: dict[str, int] = {}
+        self._max_concurrency = at_once
+        self._in_flight = 0
+        self._bucket_full_at_ns: dict[str, int] = {}
         """When each caller's bucket is full again."""
 
     @contextlib.contextmanager
     def place(self) -> Iterator[None]:
         """Hold a concurrency slot during a request. Raises :class:`Overloaded` if none is free."""
-        if self._open >= self._at_once:
-            raise Overloaded(f"the server is overloaded: {self._open:,} requests are in progress")
-        self._open += 1
+        if self._in_flight >= self._max_concurrency:
+            raise Overloaded(f"the server is overloaded: {self._in_flight:,} requests are in progress")
+        self._in_flight += 1
         try:
             yield
         finally:
-            self._open -= 1
+            self._in_flight -= 1
 
     def charge(self, caller: str, requests: int = 1) -> None:
         """Take ``requests`` tokens from the caller's bucket. Raises :class:`TooManyRequests` if it is empty."""
-        now, interval = time.monotonic_ns() // 1000, self._rate.interval_ns
-        full = self._full_ns.get(caller, 0)
-        if not gates.tokens(full, interval, self._burst, now):
-            wait = gates.refilled_at(full, interval, self._burst, 1) - now
-            raise TooManyRequests(f"{caller} exceeded the API rate limit of {self._rate}", wait / 1e6)
-        if len(self._full_ns) >= _KNOWN:
-            self._full_ns = {name: at for name, at in self._full_ns.items() if at > now * 1000}
-        self._full_ns[caller] = gates.spent(full, interval, now, requests)
+        now_us, interval_ns = time.monotonic_ns() // 1000, self._rate.interval_ns
+        full_at_ns = self._bucket_full_at_ns.get(caller, 0)
+        if not gates.tokens(full_at_ns, interval_ns, self._burst, now_us):
+            wait_us = gates.refilled_at(full_at_ns, interval_ns, self._burst, 1) - now_us
+            raise TooManyRequests(f"{caller} exceeded the API rate limit of {self._rate}", wait_us / 1e6)
+        if len(self._bucket_full_at_ns) >= _MAX_TRACKED_CALLERS:
+            self._bucket_full_at_ns = {
+                name: bucket_full_ns
+                for name, bucket_full_ns in self._bucket_full_at_ns.items()
+                if bucket_full_ns > now_us * 1000
+            }
+        self._bucket_full_at_ns[caller] = gates.spent(full_at_ns, interval_ns, now_us, requests)

@@ -17,11 +17,11 @@ from redrive.errors import InvalidInput
 Read = Callable[[Any, str, Any], Any]
 """Parser that takes (JSON value, parameter path, caller) and returns the value or raises :class:`InvalidInput`."""
 T = TypeVar("T")
-_SAFE: Final = 2**53 - 1
-_LONGEST: Final = 10_000
-_MOST: Final = 1_000
-_NOT_TEXT: Final = re.compile("[\x00\ud800-\udfff]")
-_WHOLE: Final = re.compile("-?[0-9]{1,18}")
+_MAX_SAFE_INTEGER: Final = 2**53 - 1
+_MAX_TEXT_LENGTH: Final = 10_000
+_MAX_ITEMS: Final = 1_000
+_INVALID_CHARS: Final = re.compile("[\x00\ud800-\udfff]")
+_INTEGER_PATTERN: Final = re.compile("-?[0-9]{1,18}")
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -63,9 +63,9 @@ class FieldParser(NamedTuple):
         """The schema, including null if it is accepted."""
         if not self.null or not self.schema:
             return self.schema
-        kind = self.schema.get("type")
-        if isinstance(kind, str) and "enum" not in self.schema:
-            return {**self.schema, "type": [kind, "null"]}
+        json_type = self.schema.get("type")
+        if isinstance(json_type, str) and "enum" not in self.schema:
+            return {**self.schema, "type": [json_type, "null"]}
         inner = dict(self.schema)
         outer = {"description": inner.pop("description")} if "description" in inner else {}
         return {"anyOf": [inner, {"type": "null"}], **outer}
@@ -87,118 +87,124 @@ class RequestSchemas:
 
     def of(self, hint: Any) -> FieldParser:
         """Compile an annotation. Raises TypeError for an unsupported type."""
-        origin, inside = get_origin(hint), get_args(hint)
+        origin, type_args = get_origin(hint), get_args(hint)
         if origin is Annotated:
-            return self._annotated(*inside)
+            return self._compile_annotated(*type_args)
         if origin in (Union, types.UnionType):
-            (one,) = (part for part in inside if part is not type(None))
-            return _or_null(self.of(one))
+            (inner_type,) = (part for part in type_args if part is not type(None))
+            return _or_null(self.of(inner_type))
         if origin is tuple:
-            return self._array(inside[0], None if inside[-1] is Ellipsis else len(inside))
+            return self._compile_array(type_args[0], None if type_args[-1] is Ellipsis else len(type_args))
         if is_dataclass(hint) and isinstance(hint, type):
             return self._object(hint)
         if isinstance(hint, type) and issubclass(hint, enum.StrEnum):
-            return one_of({word.value: word for word in hint})
-        if hint not in _SIMPLE:
+            return one_of({member.value: member for member in hint})
+        if hint not in _SIMPLE_SHAPES:
             raise TypeError(f"unsupported request field type: {hint}")
-        return _SIMPLE[hint]
+        return _SIMPLE_SHAPES[hint]
 
     def fields(self, kind: type[T]) -> ObjectParser:
         """Compile a dataclass into a parser for JSON objects."""
         hints = get_type_hints(kind, include_extras=True)
-        known = {
-            each.name: _with_default(self.of(hints[each.name]), each.default)
-            for each in fields(kind)  # type: ignore[arg-type]
+        shapes = {
+            field.name: _with_default(self.of(hints[field.name]), field.default)
+            for field in fields(kind)  # type: ignore[arg-type]
         }
         required = tuple(
-            each.name
-            for each in fields(kind)  # type: ignore[arg-type]
-            if each.default is MISSING and each.default_factory is MISSING and known[each.name].absent is None
+            field.name
+            for field in fields(kind)  # type: ignore[arg-type]
+            if field.default is MISSING and field.default_factory is MISSING and shapes[field.name].absent is None
         )
-        readers = {name: shape.read for name, shape in known.items()}
-        absent = {name: shape.absent for name, shape in known.items() if shape.absent is not None}
+        readers = {name: shape.read for name, shape in shapes.items()}
+        default_factories = {name: shape.absent for name, shape in shapes.items() if shape.absent is not None}
 
-        def read(value: Any, where: str, caller: Any) -> T:
+        def read(value: Any, param: str, caller: Any) -> T:
             if not isinstance(value, dict):
-                raise InvalidInput(f"{where or 'the body'} must be an object", param=where or None)
-            inside = f"{where}." if where else ""
-            given = {}
+                raise InvalidInput(f"{param or 'the body'} must be an object", param=param or None)
+            prefix = f"{param}." if param else ""
+            values = {}
             for name, item in value.items():
                 if name not in readers:
-                    known = ", ".join(readers) or "none"
+                    valid_names = ", ".join(readers) or "none"
                     raise InvalidInput(
-                        f"unknown parameter {inside}{name[:100]!a}",
-                        param=where or None,
-                        hint=f"valid parameters: {known}",
+                        f"unknown parameter {prefix}{name[:100]!a}",
+                        param=param or None,
+                        hint=f"valid parameters: {valid_names}",
                     )
-                given[name] = readers[name](item, inside + name, caller)
+                values[name] = readers[name](item, prefix + name, caller)
             for name in required:
-                if name not in given:
-                    raise InvalidInput(f"{inside}{name} is missing", param=inside + name)
-            for name, make in absent.items():
-                if name not in given:
-                    given[name] = make(caller)
-            return kind(**given)
+                if name not in values:
+                    raise InvalidInput(f"{prefix}{name} is missing", param=prefix + name)
+            for name, make_default in default_factories.items():
+                if name not in values:
+                    values[name] = make_default(caller)
+            return kind(**values)
 
-        return ObjectParser(read, known, required)
+        return ObjectParser(read, shapes, required)
 
-    def _annotated(self, hint: Any, *extra: Any) -> FieldParser:
-        kind = next((one for one in extra if isinstance(one, FieldFormat)), None)
-        said = next((one for one in reversed(extra) if isinstance(one, FieldDoc)), None)  # the outermost
+    def _compile_annotated(self, hint: Any, *metadata: Any) -> FieldParser:
+        kind = next((marker for marker in metadata if isinstance(marker, FieldFormat)), None)
+        field_doc = next(
+            (marker for marker in reversed(metadata) if isinstance(marker, FieldDoc)), None
+        )  # the outermost
         if kind is None:
-            found = self.of(hint)
+            shape = self.of(hint)
         else:
-            null = type(None) in get_args(hint)
-            found = FieldParser(kind.read, dict(kind.schema), null, kind.absent)
-        if said is None:
-            return found
-        schema = {**found.schema, "description": said.text, **said.bounds}
-        return found._replace(schema=schema, read=_bounded(found.read, said.bounds) if said.bounds else found.read)
+            nullable = type(None) in get_args(hint)
+            shape = FieldParser(kind.read, dict(kind.schema), nullable, kind.absent)
+        if field_doc is None:
+            return shape
+        schema = {**shape.schema, "description": field_doc.text, **field_doc.bounds}
+        return shape._replace(
+            schema=schema, read=_with_bounds(shape.read, field_doc.bounds) if field_doc.bounds else shape.read
+        )
 
-    def _array(self, hint: Any, length: int | None) -> FieldParser:
+    def _compile_array(self, hint: Any, length: int | None) -> FieldParser:
         """Compile a homogeneous array, optionally of a fixed length."""
-        inner = self.of(hint)
-        bounds = {"maxItems": _MOST} if length is None else {"minItems": length, "maxItems": length}
+        item_shape = self.of(hint)
+        bounds = {"maxItems": _MAX_ITEMS} if length is None else {"minItems": length, "maxItems": length}
 
-        def read(value: Any, where: str, caller: Any) -> tuple[Any, ...]:
+        def read(value: Any, param: str, caller: Any) -> tuple[Any, ...]:
             if not isinstance(value, list):
-                raise InvalidInput(f"{where} must be a list", param=where)
-            return tuple([inner.read(item, f"{where}[{index}]", caller) for index, item in enumerate(value)])
+                raise InvalidInput(f"{param} must be a list", param=param)
+            return tuple([item_shape.read(item, f"{param}[{index}]", caller) for index, item in enumerate(value)])
 
-        schema = {"type": "array", "items": inner.nullable, **bounds}
-        return FieldParser(_bounded(read, bounds), schema)
+        schema = {"type": "array", "items": item_shape.nullable, **bounds}
+        return FieldParser(_with_bounds(read, bounds), schema)
 
-    def _object(self, kind: type) -> FieldParser:
-        found = self.fields(kind)
-        self.named[kind.__name__] = schema_of(found.shapes, found.required, (kind.__doc__ or "").partition("\n")[0])
-        reference = {"$ref": f"#/components/schemas/{kind.__name__}"}
-        return FieldParser(found.read, reference)
+    def _object(self, cls: type) -> FieldParser:
+        object_fields = self.fields(cls)
+        self.named[cls.__name__] = schema_of(
+            object_fields.shapes, object_fields.required, (cls.__doc__ or "").partition("\n")[0]
+        )
+        reference = {"$ref": f"#/components/schemas/{cls.__name__}"}
+        return FieldParser(object_fields.read, reference)
 
 
 def schema_of(shapes: Mapping[str, FieldParser], required: Sequence[str], text: str = "") -> dict[str, Any]:
     """Build the JSON Schema of an object that allows only these fields."""
-    said = {"description": text} if text else {}
-    needs = {"required": list(required)} if required else {}
+    description = {"description": text} if text else {}
+    required_entry = {"required": list(required)} if required else {}
     properties = {name: shape.nullable for name, shape in shapes.items()}
-    return {"type": "object", **said, "properties": properties, **needs, "additionalProperties": False}
+    return {"type": "object", **description, "properties": properties, **required_entry, "additionalProperties": False}
 
 
 def from_query(shapes: Mapping[str, FieldParser], pairs: Sequence[tuple[str, str]]) -> dict[str, Any]:
     """Convert query parameters to JSON types. A value that cannot be converted stays a string and fails validation."""
-    found: dict[str, Any] = {}
+    params: dict[str, Any] = {}
     for name, text in pairs:
-        kind = shapes[name].schema.get("type") if name in shapes else None
-        if kind == "array":
-            found.setdefault(name, []).append(text)
-        elif name in found:
+        json_type = shapes[name].schema.get("type") if name in shapes else None
+        if json_type == "array":
+            params.setdefault(name, []).append(text)
+        elif name in params:
             raise InvalidInput(f"{name[:100]!a} is given twice", param=name[:100])
-        elif kind == "integer" and _WHOLE.fullmatch(text):
-            found[name] = int(text)
-        elif kind == "boolean" and text in ("true", "false"):
-            found[name] = text == "true"
+        elif json_type == "integer" and _INTEGER_PATTERN.fullmatch(text):
+            params[name] = int(text)
+        elif json_type == "boolean" and text in ("true", "false"):
+            params[name] = text == "true"
         else:
-            found[name] = text
-    return found
+            params[name] = text
+    return params
 
 
 # Value parsers
@@ -207,9 +213,9 @@ def from_query(shapes: Mapping[str, FieldParser], pairs: Sequence[tuple[str, str
 def one_of(words: Mapping[str, Any]) -> FieldParser:
     """Build a shape that accepts the keys of ``words`` and returns the corresponding values."""
 
-    def read(value: Any, where: str, caller: Any) -> Any:
+    def read(value: Any, param: str, caller: Any) -> Any:
         if not isinstance(value, str) or value not in words:
-            raise InvalidInput(f"{where} must be one of: {', '.join(words)}", param=where)
+            raise InvalidInput(f"{param} must be one of: {', '.join(words)}", param=param)
         return words[value]
 
     return FieldParser(read, {"type": "string", "enum": list(words)})
@@ -219,86 +225,95 @@ def read_text(value: Any, where: str, caller: Any) -> str:
     """Parse a string of up to 10,000 characters. NUL is rejected because PostgreSQL cannot store it."""
     if not isinstance(value, str):
         raise InvalidInput(f"{where} must be a string", param=where)
-    if len(value) > _LONGEST or _NOT_TEXT.search(value):
-        raise InvalidInput(f"{where} is longer than {_LONGEST:,} characters, or contains NUL", param=where)
+    if len(value) > _MAX_TEXT_LENGTH or _INVALID_CHARS.search(value):
+        raise InvalidInput(f"{where} is longer than {_MAX_TEXT_LENGTH:,} characters, or contains NUL", param=where)
     return value
 
 
-def _integer(value: Any, where: str, caller: Any) -> int:
-    if isinstance(value, bool) or not isinstance(value, int) or abs(value) > _SAFE:
-        raise InvalidInput(f"{where} must be a whole number", param=where)
+def _read_integer(value: Any, param: str, caller: Any) -> int:
+    if isinstance(value, bool) or not isinstance(value, int) or abs(value) > _MAX_SAFE_INTEGER:
+        raise InvalidInput(f"{param} must be a whole number", param=param)
     return value
 
 
-def _number(value: Any, where: str, caller: Any) -> float:
-    if isinstance(value, bool) or not isinstance(value, int | float) or not math.isfinite(value) or abs(value) > _SAFE:
-        raise InvalidInput(f"{where} must be a number", param=where)
+def _read_number(value: Any, param: str, caller: Any) -> float:
+    if (
+        isinstance(value, bool)
+        or not isinstance(value, int | float)
+        or not math.isfinite(value)
+        or abs(value) > _MAX_SAFE_INTEGER
+    ):
+        raise InvalidInput(f"{param} must be a number", param=param)
     return value
 
 
-def _boolean(value: Any, where: str, caller: Any) -> bool:
+def _read_boolean(value: Any, param: str, caller: Any) -> bool:
     if not isinstance(value, bool):
-        raise InvalidInput(f"{where} must be true or false", param=where)
+        raise InvalidInput(f"{param} must be true or false", param=param)
     return value
 
 
-def _object(value: Any, where: str, caller: Any) -> dict[str, Any]:
+def _object(value: Any, param: str, caller: Any) -> dict[str, Any]:
     if not isinstance(value, dict):
-        raise InvalidInput(f"{where} must be an object", param=where)
+        raise InvalidInput(f"{param} must be an object", param=param)
     return value
 
 
-def _anything(value: Any, where: str, caller: Any) -> Any:
+def _read_any(value: Any, param: str, caller: Any) -> Any:
     return value
 
 
-def _instant(value: Any, where: str, caller: Any) -> datetime:
-    return read_instant(read_text(value, where, caller), where)
+def _read_timestamp(value: Any, param: str, caller: Any) -> datetime:
+    return read_instant(read_text(value, param, caller), param)
 
 
-_SIMPLE: Final[Mapping[Any, FieldParser]] = {
+_SIMPLE_SHAPES: Final[Mapping[Any, FieldParser]] = {
     str: FieldParser(read_text, {"type": "string"}),
-    int: FieldParser(_integer, {"type": "integer"}),
-    float: FieldParser(_number, {"type": "number"}),
-    bool: FieldParser(_boolean, {"type": "boolean"}),
-    datetime: FieldParser(_instant, {"type": "string", "format": "date-time"}),
+    int: FieldParser(_read_integer, {"type": "integer"}),
+    float: FieldParser(_read_number, {"type": "number"}),
+    bool: FieldParser(_read_boolean, {"type": "boolean"}),
+    datetime: FieldParser(_read_timestamp, {"type": "string", "format": "date-time"}),
     dict[str, Any]: FieldParser(_object, {"type": "object"}),
-    Any: FieldParser(_anything, {}),
+    Any: FieldParser(_read_any, {}),
 }
 
 
-def _with_default(found: FieldParser, default: Any) -> FieldParser:
+def _with_default(shape: FieldParser, default: Any) -> FieldParser:
     """Add a boolean, integer or string default to the shape's schema."""
-    if not isinstance(default, bool | int | str) or "type" not in found.schema:
-        return found
-    return found._replace(schema={**found.schema, "default": default})
+    if not isinstance(default, bool | int | str) or "type" not in shape.schema:
+        return shape
+    return shape._replace(schema={**shape.schema, "default": default})
 
 
-def _or_null(found: FieldParser) -> FieldParser:
-    def read(value: Any, where: str, caller: Any) -> Any:
-        return None if value is None else found.read(value, where, caller)
+def _or_null(shape: FieldParser) -> FieldParser:
+    def read(value: Any, param: str, caller: Any) -> Any:
+        return None if value is None else shape.read(value, param, caller)
 
-    return found._replace(read=read, null=True)
+    return shape._replace(read=read, null=True)
 
 
-def _bounded(read: Read, bounds: Mapping[str, Any]) -> Read:
-    least = next((bounds[name] for name in ("minimum", "minLength", "minItems") if name in bounds), None)
-    most = next((bounds[name] for name in ("maximum", "maxLength", "maxItems") if name in bounds), None)
-    what = "" if "minimum" in bounds or "maximum" in bounds else " items" if "maxItems" in bounds else " characters"
-    form = re.compile(bounds.get("pattern", ""))
+def _with_bounds(read: Read, bounds: Mapping[str, Any]) -> Read:
+    minimum = next((bounds[name] for name in ("minimum", "minLength", "minItems") if name in bounds), None)
+    maximum = next((bounds[name] for name in ("maximum", "maxLength", "maxItems") if name in bounds), None)
+    unit = "" if "minimum" in bounds or "maximum" in bounds else " items" if "maxItems" in bounds else " characters"
+    regex = re.compile(bounds.get("pattern", ""))
 
-    def check(value: Any, where: str, caller: Any) -> Any:
-        found = read(value, where, caller)
-        if found is None:
+    def check(value: Any, param: str, caller: Any) -> Any:
+        parsed_value = read(value, param, caller)
+        if parsed_value is None:
             return None
-        size = len(found) if what else found
-        if (least is not None and size < least) or (most is not None and size > most):
+        size = len(parsed_value) if unit else parsed_value
+        if (minimum is not None and size < minimum) or (maximum is not None and size > maximum):
             bound = (
-                f"{least:,} to {most:,}" if None not in (least, most) else f"at most {most:,}" if most else f"{least}+"
+                f"{minimum:,} to {maximum:,}"
+                if None not in (minimum, maximum)
+                else f"at most {maximum:,}"
+                if maximum
+                else f"{minimum}+"
             )
-            raise InvalidInput(f"{where} must be {bound}{what}", param=where)
-        if form.pattern and not form.search(found):
-            raise InvalidInput(f"{where} must match {form.pattern}", param=where)
-        return found
+            raise InvalidInput(f"{param} must be {bound}{unit}", param=param)
+        if regex.pattern and not regex.search(parsed_value):
+            raise InvalidInput(f"{param} must match {regex.pattern}", param=param)
+        return parsed_value
 
     return check

@@ -44,13 +44,13 @@ def told(value: Any) -> Any:
     if value is None or type(value) in (str, int, bool):
         return value
     if isinstance(value, Record):
-        shown = value.as_dict()
-        shown.pop(schemas.HIDDEN.get(type(value), ""), None)
-        for each in fields(value):  # type: ignore[arg-type]
-            inside = getattr(value, each.name)
-            if isinstance(inside, tuple) and inside and type(inside[0]) in schemas.HIDDEN:
-                shown[each.name] = told(inside)
-        return shown
+        record_dict = value.as_dict()
+        record_dict.pop(schemas.HIDDEN.get(type(value), ""), None)
+        for field in fields(value):  # type: ignore[arg-type]
+            field_value = getattr(value, field.name)
+            if isinstance(field_value, tuple) and field_value and type(field_value[0]) in schemas.HIDDEN:
+                record_dict[field.name] = told(field_value)
+        return record_dict
     if isinstance(value, Rate):
         return str(value)
     if isinstance(value, list | tuple):
@@ -63,8 +63,8 @@ def told(value: Any) -> Any:
 
 
 @cache
-def _names(kind: type[DataclassInstance]) -> tuple[str, ...]:
-    return tuple(each.name for each in fields(kind))
+def _names(cls: type[DataclassInstance]) -> tuple[str, ...]:
+    return tuple(field.name for field in fields(cls))
 
 
 class ResponseSchemas:
@@ -76,48 +76,52 @@ class ResponseSchemas:
 
     def of(self, hint: Any, name: str = "") -> dict[str, Any]:
         """Return the schema for the annotation of a field called ``name``."""
-        origin, inside = get_origin(hint), get_args(hint)
+        origin, type_args = get_origin(hint), get_args(hint)
         if origin in (Union, types.UnionType):
-            return {"anyOf": [self.of(part, name) for part in inside]}
+            return {"anyOf": [self.of(part, name) for part in type_args]}
         if origin is TaggedResponse:
-            return self.of(inside[0])
+            return self.of(type_args[0])
         if origin is PageResponse:
-            return schemas.fields({"items": schemas.many(self.of(inside[0])), "next": schemas.MAYBE})
+            return schemas.fields({"items": schemas.many(self.of(type_args[0])), "next": schemas.MAYBE})
         if isinstance(origin, type) and issubclass(origin, Sequence):
-            if origin is tuple and inside[-1] is not Ellipsis:
-                return {"type": "array", "prefixItems": [self.of(part) for part in inside]}
-            return schemas.many(self.of(inside[0]))
+            if origin is tuple and type_args[-1] is not Ellipsis:
+                return {"type": "array", "prefixItems": [self.of(part) for part in type_args]}
+            return schemas.many(self.of(type_args[0]))
         if isinstance(origin, type) and issubclass(origin, Mapping):
-            return {"type": "object", "additionalProperties": self.of(inside[1])}
+            return {"type": "object", "additionalProperties": self.of(type_args[1])}
         if isinstance(hint, type) and is_dataclass(hint) and hint is not Rate:
-            return self._record(hint)
+            return self._record_ref(hint)
         if isinstance(hint, type) and issubclass(hint, enum.StrEnum):
-            return {"type": "string", "enum": [word.value for word in hint]}
+            return {"type": "string", "enum": [member.value for member in hint]}
         if hint is int and (name == "at" or name.endswith("_at")):
             return dict(schemas.TIME)
-        return dict(_SIMPLE[hint])
+        return dict(_SIMPLE_SCHEMAS[hint])
 
-    def _record(self, kind: type) -> dict[str, Any]:
-        if kind not in self._names:
-            called = self._names[kind] = schemas.CALLED.get(kind.__name__, kind.__name__.removesuffix("View"))
-            assert called not in self.named, f"two records are called {called}"
-            self.named[called] = {}  # placeholder for recursive records
-            written = schemas.WRITTEN.get(kind)
-            self.named[called] = self._fields(kind) if written is None else written(self._fields)
-        return {"$ref": f"#/components/schemas/{self._names[kind]}"}
+    def _record_ref(self, cls: type) -> dict[str, Any]:
+        if cls not in self._names:
+            schema_name = self._names[cls] = schemas.CALLED.get(cls.__name__, cls.__name__.removesuffix("View"))
+            assert schema_name not in self.named, f"two records are called {schema_name}"
+            self.named[schema_name] = {}  # placeholder for recursive records
+            build_custom = schemas.WRITTEN.get(cls)
+            self.named[schema_name] = self._fields(cls) if build_custom is None else build_custom(self._fields)
+        return {"$ref": f"#/components/schemas/{self._names[cls]}"}
 
-    def _fields(self, kind: type) -> dict[str, Any]:
-        hints = get_type_hints(kind)
-        different = schemas.DIFFERENT.get(kind, {})
-        hidden = {name for name, schema in different.items() if schema is None}
-        found = {each.name: self.of(hints[each.name], each.name) for each in fields(kind) if each.name not in hidden}
-        found |= {name: schema for name, schema in different.items() if schema is not None}
+    def _fields(self, cls: type) -> dict[str, Any]:
+        hints = get_type_hints(cls)
+        overrides = schemas.DIFFERENT.get(cls, {})
+        hidden_names = {name for name, schema in overrides.items() if schema is None}
+        properties = {
+            field.name: self.of(hints[field.name], field.name)
+            for field in fields(cls)
+            if field.name not in hidden_names
+        }
+        properties |= {name: schema for name, schema in overrides.items() if schema is not None}
         # Use only the first sentence. The rest describes Python values, such as timestamps in microseconds.
-        summary = (kind.__doc__ or "").partition("\n")[0].partition(". ")[0]
-        return schemas.fields(found, summary.removesuffix(".") + ".")
+        summary = (cls.__doc__ or "").partition("\n")[0].partition(". ")[0]
+        return schemas.fields(properties, summary.removesuffix(".") + ".")
 
 
-_SIMPLE: Final[Mapping[Any, Mapping[str, Any]]] = {
+_SIMPLE_SCHEMAS: Final[Mapping[Any, Mapping[str, Any]]] = {
     str: schemas.TEXT,
     int: schemas.COUNT,
     float: {"type": "number"},

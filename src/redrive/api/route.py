@@ -95,6 +95,6 @@ def serve(
 ) -> ApiRoute:
     """Create a route that requires the same access as the service method that its view ``calls``."""
     operation = declaration_of(calls)
-    row = ApiRoute(method, path, view, operation.role, edits=edits)
-    row.operation = operation
-    return row
+    route = ApiRoute(method, path, view, operation.role, edits=edits)
+    route.operation = operation
+    return route

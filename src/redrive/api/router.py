@@ -7,8 +7,18 @@ from typing import Final
 
 from redrive.api.derived import derived_routes
 from redrive.api.route import ApiRoute as ApiRoute
-from redrive.api.routes import bulk, deliveries, destinations, fleet, gates, redrives, resends, schedules, work
-from redrive.api.routes import dead_letters as letters
+from redrive.api.routes import (
+    bulk,
+    dead_letters,
+    deliveries,
+    destinations,
+    fleet,
+    gates,
+    redrives,
+    resends,
+    schedules,
+    work,
+)
 
 BELOW: Final = "/api/v1"
 """Path prefix of all routes."""
@@ -17,5 +27,5 @@ BELOW: Final = "/api/v1"
 @cache
 def routes() -> tuple[ApiRoute, ...]:
     """Return the hand-written routes, followed by those derived from service methods."""
-    modules = (work, deliveries, bulk, letters, redrives, resends, destinations, gates, schedules, fleet)
-    return (*(row for module in modules for row in module.ROUTES), *derived_routes())
+    modules = (work, deliveries, bulk, dead_letters, redrives, resends, destinations, gates, schedules, fleet)
+    return (*(route for module in modules for route in module.ROUTES), *derived_routes())

@@ -70,15 +70,15 @@ DIFFERENT: Final[Mapping[type, Mapping[str, Any]]] = {
         "to_go": COUNT,
     },
     PlanPreview: {"letters": None, "died": None, "digest": DIGEST, "selected": COUNT, "in_doubt": COUNT},
-    **{kind: {name: None} for kind, name in HIDDEN.items()},
+    **{cls: {name: None} for cls, name in HIDDEN.items()},
 }
 """Overrides of a record's properties. None removes the property."""
 
 
 def fields(properties: Mapping[str, Any], text: str = "") -> dict[str, Any]:
     """Build an object schema in which every property is required."""
-    said = {"description": text} if text else {}
-    return {"type": "object", **said, "properties": dict(properties), "required": list(properties)}
+    description = {"description": text} if text else {}
+    return {"type": "object", **description, "properties": dict(properties), "required": list(properties)}
 
 
 def many(schema: Mapping[str, Any]) -> dict[str, Any]:
@@ -86,44 +86,57 @@ def many(schema: Mapping[str, Any]) -> dict[str, Any]:
     return {"type": "array", "items": dict(schema)}
 
 
-def _destination(of: Of) -> dict[str, Any]:
-    known = dict.fromkeys(("destination_id", "tenant", "name"), TEXT)
+def _destination_schema(schema_of: Of) -> dict[str, Any]:
+    identity = dict.fromkeys(("destination_id", "tenant", "name"), TEXT)
     origin = {**TEXT, "description": "Origin of the URL. The path is hidden because it may contain a token."}
     times = {"disabled_at": {"type": ["string", "null"], "format": "date-time"}, "created_at": TIME}
     state = {"origin": origin, "enabled": TRUTH, "disabled_why": MAYBE, **times, "receiver_duplicates": COUNT}
     settings = {name: shape.nullable for name, shape in shapes().items() if name != "url"}
-    found = fields({**known, **state, "removed": TRUTH, "etag": TEXT, **settings}, "A webhook destination.")
-    found["required"].remove("credential_scope")  # omitted when unset
-    return found
+    schema = fields({**identity, **state, "removed": TRUTH, "etag": TEXT, **settings}, "A webhook destination.")
+    schema["required"].remove("credential_scope")  # omitted when unset
+    return schema
 
 
-def _tried(of: Of) -> dict[str, Any]:
-    words = dict.fromkeys(("outcome", "category", "phase"), TEXT)
+def _test_result_schema(schema_of: Of) -> dict[str, Any]:
+    text_fields = dict.fromkeys(("outcome", "category", "phase"), TEXT)
     status = {"type": ["integer", "null"]}
-    facts = {"delivered": TRUTH, "status": status, "fault": MAYBE, "detail": MAYBE, "sent": TRUTH, "duration_us": COUNT}
-    return fields({**words, **facts}, "The result of a test request.")
+    other_fields = {
+        "delivered": TRUTH,
+        "status": status,
+        "fault": MAYBE,
+        "detail": MAYBE,
+        "sent": TRUTH,
+        "duration_us": COUNT,
+    }
+    return fields({**text_fields, **other_fields}, "The result of a test request.")
 
 
-def _diagnosis(of: Of) -> dict[str, Any]:
+def _diagnosis_schema(schema_of: Of) -> dict[str, Any]:
     finding = fields(dict.fromkeys(("rule", "evidence", "advice"), TEXT))
     times = {"opened_at": TIME, "delivered_at": {"type": ["string", "null"], "format": "date-time"}}
     budget = fields({"job": TEXT, "opened": TEXT, "producer": MAYBE, "release": MAYBE, "attempts": COUNT, **times})
-    whose = {"event": MAYBE, "destination": MAYBE, "deliveries": COUNT, "attempts": COUNT, "of_destination": TRUTH}
-    suspect = fields({**whose, "findings": many(finding), "budgets": many(budget)})
+    suspect_fields = {
+        "event": MAYBE,
+        "destination": MAYBE,
+        "deliveries": COUNT,
+        "attempts": COUNT,
+        "of_destination": TRUTH,
+    }
+    suspect = fields({**suspect_fields, "findings": many(finding), "budgets": many(budget)})
     counts = dict.fromkeys(("entries", "deliveries", "attempts"), COUNT)
-    rest = {"first_at": TIME, "last_at": TIME, "suspects": many(suspect), "notes": many(TEXT)}
-    return fields({**counts, **rest}, "Retry loops and related problems found among recent deliveries.")
+    other_fields = {"first_at": TIME, "last_at": TIME, "suspects": many(suspect), "notes": many(TEXT)}
+    return fields({**counts, **other_fields}, "Retry loops and related problems found among recent deliveries.")
 
 
-def _change(of: Of) -> dict[str, Any]:
-    entry: dict[str, Any] = of(AuditEntry)
-    more = {"before": {}, "after": {}, "did": TEXT, "change": TEXT}
-    return fields({**entry["properties"], **more}, "An audit entry with a human-readable description.")
+def _change_schema(schema_of: Of) -> dict[str, Any]:
+    entry: dict[str, Any] = schema_of(AuditEntry)
+    extra_fields = {"before": {}, "after": {}, "did": TEXT, "change": TEXT}
+    return fields({**entry["properties"], **extra_fields}, "An audit entry with a human-readable description.")
 
 
 WRITTEN: Final[Mapping[type, Callable[[Of], dict[str, Any]]]] = {
-    Destination: _destination,
-    ProbeResult: _tried,
-    Diagnosis: _diagnosis,
-    AuditChange: _change,
+    Destination: _destination_schema,
+    ProbeResult: _test_result_schema,
+    Diagnosis: _diagnosis_schema,
+    AuditChange: _change_schema,
 }

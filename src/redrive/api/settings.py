@@ -16,7 +16,7 @@ from redrive.errors import ConfigError, Forbidden, InvalidInput
 from redrive.webhooks.settings import DestinationSettings
 
 _POLICY: Final = FieldParser(
-    lambda value, where, caller: value,
+    lambda value, param, caller: value,
     {
         "type": "object",
         "description": "Retry policy with the fields of RetryPolicy. Durations are in microseconds. "
@@ -29,39 +29,45 @@ _POLICY: Final = FieldParser(
 def shapes() -> Mapping[str, FieldParser]:
     """Return the parser and schema of each destination setting."""
     hints = get_type_hints(DestinationSettings)
-    known = {name: hint for name, hint in hints.items() if name in {each.name for each in fields(DestinationSettings)}}
-    made = RequestSchemas()
-    return {name: _POLICY if name == "policy" else _plain(made, hint) for name, hint in known.items()}
+    field_hints = {
+        name: hint for name, hint in hints.items() if name in {field.name for field in fields(DestinationSettings)}
+    }
+    compiler = RequestSchemas()
+    return {
+        name: _POLICY if name == "policy" else _compile_inline(compiler, hint) for name, hint in field_hints.items()
+    }
 
 
-def _plain(made: RequestSchemas, hint: Any) -> FieldParser:
+def _compile_inline(compiler: RequestSchemas, hint: Any) -> FieldParser:
     """Compile an annotation with its nested schemas inlined."""
-    shape = made.of(hint)
-    named = {f"#/components/schemas/{name}": schema for name, schema in made.named.items()}
+    shape = compiler.of(hint)
+    schemas_by_ref = {f"#/components/schemas/{name}": schema for name, schema in compiler.named.items()}
 
-    def inlined(schema: Any) -> Any:
+    def inline_refs(schema: Any) -> Any:
         if isinstance(schema, dict):
-            found = named.get(schema.get("$ref", ""))
-            return inlined(found) if found is not None else {key: inlined(part) for key, part in schema.items()}
+            target = schemas_by_ref.get(schema.get("$ref", ""))
+            return (
+                inline_refs(target) if target is not None else {key: inline_refs(part) for key, part in schema.items()}
+            )
         return schema
 
-    return shape._replace(schema=inlined(shape.schema))
+    return shape._replace(schema=inline_refs(shape.schema))
 
 
-def _read(value: Any, where: str, caller: Caller) -> dict[str, Any]:
+def _read_settings(value: Any, param: str, caller: Caller) -> dict[str, Any]:
     if not isinstance(value, dict):
-        raise InvalidInput(f"{where} must be an object", param=where)
-    given = {}
+        raise InvalidInput(f"{param} must be an object", param=param)
+    settings = {}
     for name, item in value.items():
         if name not in shapes():
             raise InvalidInput(
-                f"unknown setting {name[:100]!a}", param=where, hint=f"valid settings: {', '.join(shapes())}"
+                f"unknown setting {name[:100]!a}", param=param, hint=f"valid settings: {', '.join(shapes())}"
             )
-        given[name] = None if item is None else shapes()[name].read(item, f"{where}.{name}", caller)
-    return given
+        settings[name] = None if item is None else shapes()[name].read(item, f"{param}.{name}", caller)
+    return settings
 
 
-def _schema() -> dict[str, Any]:
+def _settings_schema() -> dict[str, Any]:
     properties = {name: {**shape.schema} for name, shape in shapes().items()}
     for schema in properties.values():
         if isinstance(schema.get("type"), str):
@@ -71,7 +77,7 @@ def _schema() -> dict[str, Any]:
 
 Settings = Annotated[
     dict[str, Any],
-    FieldFormat(_schema(), _read),
+    FieldFormat(_settings_schema(), _read_settings),
     says("Settings to change. Omitted settings are kept, null restores the default, and lists are replaced."),
 ]
 
@@ -80,10 +86,10 @@ def changed(base: DestinationSettings, given: Mapping[str, Any]) -> DestinationS
     """Apply a partial update to ``base``."""
     if given.get("url", "") is None:
         raise InvalidInput("a destination needs a url", param="settings.url")
-    fresh = DestinationSettings("https://example.com/")
-    changes = {name: getattr(fresh, name) if value is None else value for name, value in given.items()}
+    defaults = DestinationSettings("https://example.com/")
+    changes = {name: getattr(defaults, name) if value is None else value for name, value in given.items()}
     if given.get("policy") is not None:
-        changes["policy"] = _policy(base.policy, given["policy"])
+        changes["policy"] = _merge_policy(base.policy, given["policy"])
     return replace(base, **changes)
 
 
@@ -98,9 +104,9 @@ def in_settings() -> Iterator[None]:
         raise
 
 
-def _policy(base: Policy, given: Mapping[str, Any]) -> Policy:
+def _merge_policy(base: Policy, overrides: Mapping[str, Any]) -> Policy:
     try:
-        return Policy.from_spec(json.dumps({**json.loads(base.spec()), **given}))
+        return Policy.from_spec(json.dumps({**json.loads(base.spec()), **overrides}))
     except ConfigError as exc:
         param = "settings.policy" + (f".{exc.param}" if exc.param else "")
         raise InvalidInput(exc.message, param=param, hint=exc.hint) from None

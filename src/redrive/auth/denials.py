@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from redrive.operations.audit import Audit
 
 MOST: Final = 60
-_KNOWN: Final = 10_000
+_MAX_TRACKED_ACTORS: Final = 10_000
 
 
 class _Audited(Protocol):
@@ -28,25 +28,25 @@ class DenialRecorder:
 
     def __init__(self, app: _Audited, most: int = MOST, *, together: bool = False) -> None:
         self._app = app
-        self._most = most
-        self._together = together
+        self._max_per_minute = most
+        self._shared_limit = together
         self._minute = 0
-        self._written: Counter[str] = Counter()
-        self._unwritten: Counter[str] = Counter()
+        self._logged_counts: Counter[str] = Counter()
+        self._suppressed_counts: Counter[str] = Counter()
         self._lock = threading.Lock()
 
     def tell(self, actor: str, doing: str, why: str) -> int | None:
         """Record a denied request. Return the audit entry's number, or None if the entry was suppressed."""
-        key, minute = "" if self._together else str(actor), int(time.monotonic() // 60)
+        key, minute = "" if self._shared_limit else str(actor), int(time.monotonic() // 60)
         with self._lock:
             if minute != self._minute:
                 self._minute = minute
-                self._written.clear()
-            if self._written[key] >= self._most:
-                if key in self._unwritten or len(self._unwritten) < _KNOWN:
-                    self._unwritten[key] += 1
+                self._logged_counts.clear()
+            if self._logged_counts[key] >= self._max_per_minute:
+                if key in self._suppressed_counts or len(self._suppressed_counts) < _MAX_TRACKED_ACTORS:
+                    self._suppressed_counts[key] += 1
                 return None
-            self._written[key] += 1
-            before = self._unwritten.pop(key, 0)
-        more = f"; {before:,} more were refused since the last such entry" if before else ""
-        return self._app.audit.refuse(actor, doing, why + more)
+            self._logged_counts[key] += 1
+            suppressed_count = self._suppressed_counts.pop(key, 0)
+        suffix = f"; {suppressed_count:,} more were refused since the last such entry" if suppressed_count else ""
+        return self._app.audit.refuse(actor, doing, why + suffix)

@@ -17,8 +17,8 @@ async def resolved(resolve: ResolveActor, request: object) -> Actor | None:
     """Return the request's user. A synchronous resolver runs in a thread, so that it can query a database."""
     from starlette.concurrency import run_in_threadpool  # requires the console extra
 
-    found = resolve(request) if inspect.iscoroutinefunction(resolve) else await run_in_threadpool(resolve, request)
-    return await found if inspect.isawaitable(found) else found
+    actor = resolve(request) if inspect.iscoroutinefunction(resolve) else await run_in_threadpool(resolve, request)
+    return await actor if inspect.isawaitable(actor) else actor
 
 
 def from_own_page(headers: Mapping[str, str], public: str | None) -> bool | None:
@@ -27,9 +27,9 @@ def from_own_page(headers: Mapping[str, str], public: str | None) -> bool | None
     Browsers omit Sec-Fetch-Site over plain HTTP to a remote host. In that case Origin must match the Host header, or
     the ``public`` origin if a proxy rewrites the host.
     """
-    site, sent = headers.get("sec-fetch-site"), headers.get("origin")
-    if site is not None:
-        return site == "same-origin"
-    if sent is None:
+    fetch_site, origin = headers.get("sec-fetch-site"), headers.get("origin")
+    if fetch_site is not None:
+        return fetch_site == "same-origin"
+    if origin is None:
         return None
-    return sent == public if public is not None else urlsplit(sent).netloc == headers.get("host")
+    return origin == public if public is not None else urlsplit(origin).netloc == headers.get("host")

@@ -53,8 +53,8 @@ class TokenView(Record):
     @classmethod
     def from_row(cls, row: Row) -> TokenView:
         """Build a view from a row of the ``token_list`` query."""
-        token_id, actor, role, tenants, event_types, *rest = row
-        return cls(token_id, actor, role, _read(tenants), _read(event_types), *rest)
+        token_id, actor, role, tenants, event_types, *other_columns = row
+        return cls(token_id, actor, role, _parse_names(tenants), _parse_names(event_types), *other_columns)
 
 
 class Tokens:
@@ -96,20 +96,27 @@ class Tokens:
         """
         check_label(name, "name")
         tenants, event_types = name_set(tenants, "tenants"), name_set(event_types, "event_types")
-        chosen = None if tenants is None else tuple(sorted({check_label(one, "tenant") for one in tenants}))
-        types = None if event_types is None else tuple(sorted({EventFilter.parse(one).text for one in event_types}))
-        permit(actor, Role.ADMIN, "create tokens", *((None,) if chosen is None else chosen))
-        if chosen == () or types == ():
-            param = "tenants" if chosen == () else "event_types"
+        tenant_names = None if tenants is None else tuple(sorted({check_label(tenant, "tenant") for tenant in tenants}))
+        types = (
+            None if event_types is None else tuple(sorted({EventFilter.parse(pattern).text for pattern in event_types}))
+        )
+        permit(actor, Role.ADMIN, "create tokens", *((None,) if tenant_names is None else tenant_names))
+        if tenant_names == () or types == ():
+            param = "tenants" if tenant_names == () else "event_types"
             raise InvalidInput(f"a token must allow at least one {param[:-1].replace('_', ' ')}", param=param)
         if lasts_us <= 0:
             raise InvalidInput("a token's lifetime must be greater than zero", param="lasts")
 
         def write(tx: Tx, now: int) -> tuple[str, TokenView]:
-            secret, token_id = _insert(tx, now, "token", (name, role, chosen, types), now + lasts_us, actor)
+            secret, token_id = _insert_token(tx, now, "token", (name, role, tenant_names, types), now + lasts_us, actor)
             view = TokenView.from_row(tx.rows(sql("token_list"), (token_id,))[0])
-            told = {"role": role.label, "tenants": chosen, "event_types": types, "expires_at": iso(view.expires_at)}
-            append_audit(tx, now, actor, "token.created", f"token {name}", None, None, json.dumps(told))
+            audit_details = {
+                "role": role.label,
+                "tenants": tenant_names,
+                "event_types": types,
+                "expires_at": iso(view.expires_at),
+            }
+            append_audit(tx, now, actor, "token.created", f"token {name}", None, None, json.dumps(audit_details))
             return secret, view
 
         return self._ledger.transact_sync(write, "operator")
@@ -152,7 +159,7 @@ class Tokens:
         """
         check_label(name, "name")
         return self._ledger.transact_sync(
-            lambda tx, now: _insert(tx, now, "link", (name, role, None, None), now + LINK, name)[0], "operator"
+            lambda tx, now: _insert_token(tx, now, "link", (name, role, None, None), now + LINK, name)[0], "operator"
         )
 
     def sign_in(self, secret: str) -> str:
@@ -164,22 +171,24 @@ class Tokens:
 
         def write(tx: Tx, now: int) -> str:
             tx.run(sql("token_prune"), (now - SESSION,))
-            number, kind, name, role, tenants, event_types, expires_at, _ = _valid_row(
+            row_id, kind, name, role, tenants, event_types, expires_at, _ = _get_valid_row(
                 tx, now, secret, ("token", "link")
             )
-            if kind == "link" and not tx.run(sql("token_use"), (number, now, name)):
+            if kind == "link" and not tx.run(sql("token_use"), (row_id, now, name)):
                 raise Unauthenticated(
                     "the link was already used",
                     param="token",
                     hint="create a token: redrive token create --role operator",
                 )
-            ends = now + SESSION if kind == "link" else min(now + SESSION, expires_at)
-            parent = number if kind == "token" else None
-            whose = (name, Role.read(role), _read(tenants), _read(event_types))
-            return _insert(tx, now, "session", whose, ends, name, parent)[0]
+            session_expires_at = now + SESSION if kind == "link" else min(now + SESSION, expires_at)
+            parent = row_id if kind == "token" else None
+            grant = (name, Role.read(role), _parse_names(tenants), _parse_names(event_types))
+            return _insert_token(tx, now, "session", grant, session_expires_at, name, parent)[0]
 
-        estimate = self._ledger.estimate()
-        self._ledger.peek_sync(lambda tx: _valid_row(tx, estimate, secret, ("token", "link")))  # reject without a write
+        estimated_now = self._ledger.estimate()
+        self._ledger.peek_sync(
+            lambda tx: _get_valid_row(tx, estimated_now, secret, ("token", "link"))
+        )  # reject without a write
         return self._ledger.transact_sync(write, "operator")
 
     def sign_out(self, secret: str) -> None:
@@ -204,12 +213,14 @@ class Tokens:
         """
         now = self._ledger.estimate()
         kinds = ("token",) if source == "api" else ("session",)
-        _, _, name, role, *limits, _, _ = self._ledger.peek_sync(lambda tx: _valid_row(tx, now, secret, kinds))
-        tenants, event_types = (None if text is None else frozenset(json.loads(text)) for text in limits)
+        _, _, name, role, *restrictions, _, _ = self._ledger.peek_sync(
+            lambda tx: _get_valid_row(tx, now, secret, kinds)
+        )
+        tenants, event_types = (None if text is None else frozenset(json.loads(text)) for text in restrictions)
         return Actor(name, Role.read(role), source, tenants, event_types)
 
 
-def _read(text: str | None) -> tuple[str, ...] | None:
+def _parse_names(text: str | None) -> tuple[str, ...] | None:
     return None if text is None else tuple(json.loads(text))
 
 
@@ -217,25 +228,25 @@ def _digest(secret: str) -> bytes:
     return hashlib.sha256(secret.encode("utf-8", "surrogatepass")).digest()
 
 
-def _insert(
+def _insert_token(
     tx: Tx,
     now: int,
     kind: str,
-    whose: tuple[str, Role, Sequence[str] | None, Sequence[str] | None],
+    grant: tuple[str, Role, Sequence[str] | None, Sequence[str] | None],
     expires_at: int,
     actor: str,
     parent: int | None = None,
 ) -> tuple[str, str]:
     """Store a new token, link or session and return (secret, ID)."""
     secret, token_id = PREFIX + secrets.token_urlsafe(32), to_text("tok", secrets.token_bytes(16))
-    name, role, *limits = whose
-    tenants, event_types = (None if limit is None else json.dumps(limit) for limit in limits)
-    facts = (token_id, kind, _digest(secret), str(name), role.label, tenants, now, str(actor), expires_at, parent)
-    tx.run(sql("token_insert"), (*facts, event_types))
+    name, role, *restrictions = grant
+    tenants, event_types = (None if restriction is None else json.dumps(restriction) for restriction in restrictions)
+    columns = (token_id, kind, _digest(secret), str(name), role.label, tenants, now, str(actor), expires_at, parent)
+    tx.run(sql("token_insert"), (*columns, event_types))
     return secret, token_id
 
 
-def _valid_row(tx: Tx, now: int, secret: str, kinds: Sequence[str]) -> Any:
+def _get_valid_row(tx: Tx, now: int, secret: str, kinds: Sequence[str]) -> Any:
     """Return the row for a currently valid secret, or raise :class:`Unauthenticated`."""
     rows = tx.rows(sql("token_find"), (_digest(secret),))
     if not rows or rows[0][1] not in kinds:
@@ -244,14 +255,14 @@ def _valid_row(tx: Tx, now: int, secret: str, kinds: Sequence[str]) -> Any:
         )
     _, kind, *_, expires_at, ended_at = rows[0]
     if ended_at is not None:
-        how = "was already used" if kind == "link" else "was revoked"
+        reason = "was already used" if kind == "link" else "was revoked"
         raise Unauthenticated(
-            f"the {kind} {how}", param="token", hint="create a new token: redrive token create --role operator"
+            f"the {kind} {reason}", param="token", hint="create a new token: redrive token create --role operator"
         )
     if expires_at <= now:
-        ran_out = iso(expires_at)[:16].replace("T", " ")
+        expiry_text = iso(expires_at)[:16].replace("T", " ")
         raise Unauthenticated(
-            f"the {kind} expired on {ran_out}",
+            f"the {kind} expired on {expiry_text}",
             param="token",
             hint="create a new token: redrive token create --role operator",
         )

@@ -20,5 +20,7 @@ def backpressure(
         if (view := gates.find(tx, now, gate)) is not None and view.paused:
             return "paused"
     steady(tx, sort=False)
-    waiting = sum(tx.rows(sql("route_waiting"), (route_of(handler, one), max_backlog))[0][0] for one in versions)
+    waiting = sum(
+        tx.rows(sql("route_waiting"), (route_of(handler, version), max_backlog))[0][0] for version in versions
+    )
     return "backlog" if waiting >= max_backlog else None

@@ -21,9 +21,9 @@ from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.worker.failures import FailureStreak
 from redrive.worker.registration import unless
 
-_BATCH: Final = 500
+_BATCH_SIZE: Final = 500
 """Maximum number of messages per transaction."""
-_SQS_BATCH: Final = 100
+_SQS_BATCH_SIZE: Final = 100
 """The same on SQS, which returns ten messages per request while the visibility timeout of the first ones runs."""
 _RECHECK_S: Final = 0.25
 """Seconds between checks of whether backpressure has ended."""
@@ -106,7 +106,7 @@ class Consumer:
         return reason is not None or self._stopping.is_set()
 
     async def _receive(self) -> None:
-        limit = min(_SQS_BATCH if self._queue.kind == "sqs" else _BATCH, self._queue.max_backlog)
+        limit = min(_SQS_BATCH_SIZE if self._queue.kind == "sqs" else _BATCH_SIZE, self._queue.max_backlog)
         poison = []
         for received in await unless(self._stopping, self._broker.receive(limit, self._wait_s)) or ():
             self.found = True
@@ -118,26 +118,26 @@ class Consumer:
 
     async def _commit(self) -> None:
         """Enqueue and acknowledge the batch. A key conflict rolls it back, leaving the other messages uncommitted."""
-        batch, begun = self._uncommitted, time.time_ns()
+        batch, started_ns = self._uncommitted, time.time_ns()
         # Queue depth limits do not apply on this path, because one full tenant would block the whole queue.
-        order = EnqueueRequest(ENGINES_PATH, f"queue:{self._queue.name}", [delivery for _, delivery in batch])
-        results = await self._ledger.take_async(order, {})
+        request = EnqueueRequest(ENGINES_PATH, f"queue:{self._queue.name}", [delivery for _, delivery in batch])
+        results = await self._ledger.take_async(request, {})
         self.found = True
-        conflicts, others = [], []
+        conflicts, remaining = [], []
         for (received, delivery), result in zip(batch, results, strict=True):
             if result.decided is AcceptResult.CONFLICT:
                 reason = f"{to_text('dlv', delivery.delivery_id)} has the same key and a different payload"
                 conflicts.append((received, reason))
             else:
-                others.append((received, delivery))
+                remaining.append((received, delivery))
         if conflicts:
-            self._uncommitted = others
+            self._uncommitted = remaining
             await self._reject(conflicts)
             return
         self._uncommitted = []
         await self._broker.ack([received for received, _ in batch])
         if tracing.active is not None:
-            tracing.active.accepted([(self._handler.name, result) for result in results], begun)
+            tracing.active.accepted([(self._handler.name, result) for result in results], started_ns)
 
     async def _reject(self, poison: list[tuple[ReceivedMessage, str]]) -> None:
         queue = self._queue

@@ -13,19 +13,19 @@ from redrive.errors import InvalidInput
 def definitions(queue: QueueSettings) -> dict[str, Any]:
     """Return the equivalent of ``Broker.setup``: RabbitMQ definitions, a CloudFormation template or Redis commands."""
     if queue.kind == "rabbitmq":
-        return _rabbitmq(queue)
+        return _rabbitmq_definitions(queue)
     if queue.kind == "sqs":
-        return _cloudformation(queue)
+        return _cloudformation_template(queue)
     if queue.start not in (None, "beginning", "end"):
         raise InvalidInput(
             f"the start of queue {queue.name} is another group's position, which only the broker knows",
             param="definitions",
             hint=f"run: redrive queue setup {queue.name}",
         )
-    create = shlex.join(
+    create_command = shlex.join(
         ["XGROUP", "CREATE", queue.queue, queue.group, "$" if queue.start == "end" else "0", "MKSTREAM"]
     )
-    return {"commands": [create] if queue.consume else []}
+    return {"commands": [create_command] if queue.consume else []}
 
 
 def iam_policy(queue: QueueSettings) -> dict[str, Any]:
@@ -51,7 +51,7 @@ def iam_policy(queue: QueueSettings) -> dict[str, Any]:
     return {"Version": "2012-10-17", "Statement": statements}
 
 
-def _rabbitmq(queue: QueueSettings) -> dict[str, Any]:
+def _rabbitmq_definitions(queue: QueueSettings) -> dict[str, Any]:
     vhost = unquote(urlsplit(queue.resolve_url()).path[1:]) or "/"
     common = {"vhost": vhost, "durable": True, "auto_delete": False, "arguments": {}}
     queues, exchanges, bindings = [], [], []
@@ -68,7 +68,7 @@ def _rabbitmq(queue: QueueSettings) -> dict[str, Any]:
     return {"queues": queues, "exchanges": exchanges, "bindings": bindings}
 
 
-def _cloudformation(queue: QueueSettings) -> dict[str, Any]:
+def _cloudformation_template(queue: QueueSettings) -> dict[str, Any]:
     def resource(name: str, **properties: Any) -> dict[str, Any]:
         fifo = {"FifoQueue": True} if queue.is_fifo else {}
         return {"Type": "AWS::SQS::Queue", "Properties": {"QueueName": name, **fifo, **properties}}
@@ -76,5 +76,5 @@ def _cloudformation(queue: QueueSettings) -> dict[str, Any]:
     if queue.dead is None:
         return {"Resources": {"Queue": resource(queue.queue)}}
     policy = {"deadLetterTargetArn": {"Fn::GetAtt": ["DeadLetterQueue", "Arn"]}, "maxReceiveCount": 5}
-    dead = resource(queue.dead, MessageRetentionPeriod=14 * 86_400)
-    return {"Resources": {"DeadLetterQueue": dead, "Queue": resource(queue.queue, RedrivePolicy=policy)}}
+    dead_queue = resource(queue.dead, MessageRetentionPeriod=14 * 86_400)
+    return {"Resources": {"DeadLetterQueue": dead_queue, "Queue": resource(queue.queue, RedrivePolicy=policy)}}

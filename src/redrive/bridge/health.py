@@ -21,7 +21,7 @@ from redrive.ledger.stats import fleet
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tx import Tx
 
-_STATUS_S: Final = 5.0
+_STATUS_TIMEOUT_S: Final = 5.0
 """Seconds that a status query waits for brokers. Prometheus abandons a scrape after 10."""
 
 
@@ -57,7 +57,7 @@ class QueueStatus(Record):
     def depth(self) -> str:
         """The kind of broker and the known counts, as text."""
         counts = {"waiting": self.messages, "dead-lettered": self.dead_messages}
-        return ", ".join([self.kind, *(f"{count:,} {word}" for word, count in counts.items() if count is not None)])
+        return ", ".join([self.kind, *(f"{count:,} {label}" for label, count in counts.items() if count is not None)])
 
     @property
     def summary(self) -> str:
@@ -68,8 +68,10 @@ class QueueStatus(Record):
 
 def statuses(ledger: Ledger, queues: Collection[QueueSettings]) -> list[QueueStatus]:
     """Query the brokers and the ledger. Blocks. A broker failure is a state, not an exception."""
-    found, now = list(zip(queues, _probe_all(queues, _STATUS_S), strict=True)), ledger.estimate()
-    return ledger.read_sync(lambda tx: [_with_consumer(tx, now, queue, _with_import(tx, one)) for queue, one in found])
+    probes, now = list(zip(queues, _probe_all(queues, _STATUS_TIMEOUT_S), strict=True)), ledger.estimate()
+    return ledger.read_sync(
+        lambda tx: [_with_consumer(tx, now, queue, _with_import(tx, status)) for queue, status in probes]
+    )
 
 
 def check(queues: Collection[QueueSettings], handlers: Collection[str] | None) -> Iterator[CheckResult]:
@@ -77,7 +79,7 @@ def check(queues: Collection[QueueSettings], handlers: Collection[str] | None) -
     for queue, status in zip(queues, _probe_all(queues), strict=True):
         name = f"queue {queue.name}"
         yield ok(name, status.depth) if status.is_up else failed(name, status.problem, status.advice)
-        for hazard in _hazards(queue) if status.is_up else ():
+        for hazard in _query_hazards(queue) if status.is_up else ():
             yield warning(f"{name} durability", hazard.problem, hazard.advice)
         if queue.consume is None:
             continue
@@ -89,7 +91,7 @@ def check(queues: Collection[QueueSettings], handlers: Collection[str] | None) -
             yield warning(f"{name} key", "not set: a crash can duplicate messages that have no message_id", advice)
 
 
-def _hazards(queue: QueueSettings) -> list[Hazard]:
+def _query_hazards(queue: QueueSettings) -> list[Hazard]:
     async def query() -> list[Hazard]:
         broker = open_broker(queue)
         try:
@@ -112,7 +114,7 @@ def _probe_all(queues: Collection[QueueSettings], timeout_s: float = math.inf) -
 def _probe(queue: QueueSettings, timeout_s: float) -> QueueStatus:
     status = QueueStatus(queue.name, queue.kind, queue.consume)
     try:
-        depth = asyncio.run(_depth(replace(queue, timeout=timeout_s)))
+        depth = asyncio.run(_query_depth(replace(queue, timeout=timeout_s)))
     except RedriveError as error:
         state = "missing" if isinstance(error, QueueMissing | StartUndecided) else "unavailable"
         advice = error.hint or f"check the broker and the settings in [queues.{queue.name}]"
@@ -127,7 +129,7 @@ def _probe(queue: QueueSettings, timeout_s: float) -> QueueStatus:
     return status
 
 
-async def _depth(queue: QueueSettings) -> QueueDepth:
+async def _query_depth(queue: QueueSettings) -> QueueDepth:
     broker = open_broker(queue)
     try:
         return await asyncio.wait_for(broker.depth(), queue.timeout)
@@ -139,11 +141,13 @@ async def _depth(queue: QueueSettings) -> QueueDepth:
 
 def _with_import(tx: Tx, status: QueueStatus) -> QueueStatus:
     """Add the reason that workers have stopped importing a queue's dead letters, if there is one."""
-    imported = foreign_letters.queues(tx).get(status.name)
-    if imported is None or imported.stopped is None or not status.is_up:
+    import_state = foreign_letters.queues(tx).get(status.name)
+    if import_state is None or import_state.stopped is None or not status.is_up:
         return status
     advice = f"fix the cause, then run: redrive dead import {status.name}"
-    return replace(status, state="import_stopped", problem=f"importing has stopped: {imported.stopped}", advice=advice)
+    return replace(
+        status, state="import_stopped", problem=f"importing has stopped: {import_state.stopped}", advice=advice
+    )
 
 
 def _with_consumer(tx: Tx, now: int, queue: QueueSettings, status: QueueStatus) -> QueueStatus:

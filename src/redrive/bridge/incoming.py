@@ -26,21 +26,21 @@ def read_job(queue: QueueSettings, received: ReceivedMessage, max_bytes: int) ->
     if len(message.body) > max_bytes:
         raise PayloadTooLarge(f"the body is {len(message.body)} bytes, and max_payload is {max_bytes}")
     payload = parse_json_bytes(message.body)
-    tenant = "default" if queue.tenant is None else _field(queue.tenant, message, payload)
+    tenant = "default" if queue.tenant is None else _read_field(queue.tenant, message, payload)
     if tenant is None:
         raise InvalidInput(f"the tenant is missing: there is no header or JSON field {queue.tenant!r}")
-    return IncomingJob(payload, _key(queue, received, payload), str(tenant))
+    return IncomingJob(payload, _idempotency_key(queue, received, payload), str(tenant))
 
 
-def _key(queue: QueueSettings, received: ReceivedMessage, payload: object) -> Key | Unique:
-    if queue.key is not None and (key := _field(queue.key, received.message, payload)) is not None:
+def _idempotency_key(queue: QueueSettings, received: ReceivedMessage, payload: object) -> Key | Unique:
+    if queue.key is not None and (key := _read_field(queue.key, received.message, payload)) is not None:
         return key
     # Two queues with the same handler can use the same ID for different messages.
-    message_id = _field(ID_HEADER, received.message, None) or received.id
+    message_id = _read_field(ID_HEADER, received.message, None) or received.id
     return (queue.name, message_id) if message_id else UNIQUE
 
 
-def _field(name: str, message: QueueMessage, payload: object) -> str | int | None:
+def _read_field(name: str, message: QueueMessage, payload: object) -> str | int | None:
     """Return the header ``name``, or else the JSON field at that dotted path. An empty value counts as missing."""
     value = message.headers.get(name)
     if value in (None, "", b""):

@@ -67,7 +67,7 @@ class Outbox:
             return INVALID if isinstance(error, InvalidInput) else Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)
         outbox = self
         if message.origin is not None:
-            origin = await self._origin(lease, message)
+            origin = await self._resolve_origin(lease, message)
             message, outbox = replace(message, origin=origin), self._outbox_of(origin["queue"])
             if origin["queue"] != outbox._settings.queue:
                 _log.error(
@@ -87,12 +87,12 @@ class Outbox:
         self._waiting.append(_Attempt(outgoing, guard, outcome))
         return await outcome
 
-    async def _origin(self, lease: Lease, message: QueueMessage) -> dict[str, Any]:
+    async def _resolve_origin(self, lease: Lease, message: QueueMessage) -> dict[str, Any]:
         """Find an imported message's origin as a plan would now. The stored one may be an earlier release's guess."""
         origin = {"queue": "", **(message.origin or {})}
-        letters = await self._ledger.read(lambda tx: foreign_letters.find(tx, [lease.seq])) if self._ledger else {}
-        if letter := letters.get(lease.seq):
-            origin.update(queue=letter.origin, routing_key=letter.routing_key)
+        dead_letters = await self._ledger.read(lambda tx: foreign_letters.find(tx, [lease.seq])) if self._ledger else {}
+        if dead_letter := dead_letters.get(lease.seq):
+            origin.update(queue=dead_letter.origin, routing_key=dead_letter.routing_key)
         elif self._settings.dead:
             origin["queue"], origin["routing_key"], _ = locate(message, self._source().topology())
         return origin
@@ -111,7 +111,7 @@ class Outbox:
         if self._settings.kind == "sqs":
             await asyncio.sleep(SQS_LINGER_S)
         async with self._capacity:
-            batch, self._waiting = list(filter(_start, self._waiting)), []
+            batch, self._waiting = list(filter(_start_attempt, self._waiting)), []
             try:
                 outcomes = await self._broker.publish([attempt.outgoing for attempt in batch]) if batch else []
             except Exception as error:  # its text could contain a credential or a message body
@@ -130,7 +130,7 @@ class Outbox:
         await self._broker.close()
 
 
-def _start(attempt: _Attempt) -> bool:
+def _start_attempt(attempt: _Attempt) -> bool:
     """Start an attempt, unless it was cancelled or lost its lease while waiting for its batch."""
     if attempt.outcome.done():
         return False

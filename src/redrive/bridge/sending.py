@@ -39,7 +39,7 @@ def admit_job(settings: QueueSettings, delivery: NewDelivery) -> NewDelivery:
 
 def with_message(delivery: NewDelivery, message: QueueMessage, max_payload_bytes: int) -> NewDelivery:
     """Store a message as a delivery's payload. A JSON body without metadata is stored as ``enqueue`` stores it."""
-    plain = message == decode(message.body, "application/json")
+    is_plain_json = message == decode(message.body, "application/json")
     size = len(message.body) + (len(encode(replace(message, body=b""))) if message.headers else 0)
     if size > max_payload_bytes:
         raise PayloadTooLarge(
@@ -47,7 +47,7 @@ def with_message(delivery: NewDelivery, message: QueueMessage, max_payload_bytes
             param="body",
             hint="raise max_payload_bytes, or send a reference to the data",
         )
-    content_type, payload = ("application/json", message.body) if plain else (CONTENT_TYPE, encode(message))
+    content_type, payload = ("application/json", message.body) if is_plain_json else (CONTENT_TYPE, encode(message))
     return delivery._replace(
         payload=payload, content_type=content_type, payload_hash=payload_hash(content_type, payload)
     )

@@ -27,10 +27,10 @@ class BrokerKind(NamedTuple):
     options: frozenset[str]
 
 
-_COMMON: Final = frozenset({"kind", "url", "queue", "ca_file", "timeout", "policy", "max_message"})
-_CONSUME: Final = frozenset({"dead", "consume", "key", "tenant", "max_backlog"})
-_IMPORT: Final = frozenset({"import", "idempotent", "watch"})
-_DEAD_LETTER_QUEUE: Final = _CONSUME | _IMPORT | {"default_origin"}
+_COMMON_OPTIONS: Final = frozenset({"kind", "url", "queue", "ca_file", "timeout", "policy", "max_message"})
+_CONSUME_OPTIONS: Final = frozenset({"dead", "consume", "key", "tenant", "max_backlog"})
+_IMPORT_OPTIONS: Final = frozenset({"import", "idempotent", "watch"})
+_DEAD_LETTER_QUEUE: Final = _CONSUME_OPTIONS | _IMPORT_OPTIONS | {"default_origin"}
 _CLIENT_CERTIFICATE: Final = frozenset({"cert_file", "key_file"})
 KINDS: Final = {
     "rabbitmq": BrokerKind(
@@ -40,46 +40,46 @@ KINDS: Final = {
     ),
     "sqs": BrokerKind("sqs", ("https", "http"), _DEAD_LETTER_QUEUE | {"region"}),
     "redis-stream": BrokerKind(
-        "redis", ("redis", "rediss"), _CONSUME | _CLIENT_CERTIFICATE | {"group", "reclaim", "start"}
+        "redis", ("redis", "rediss"), _CONSUME_OPTIONS | _CLIENT_CERTIFICATE | {"group", "reclaim", "start"}
     ),
-    "bullmq": BrokerKind("bullmq", ("redis", "rediss"), _IMPORT | _CLIENT_CERTIFICATE | {"prefix"}),
+    "bullmq": BrokerKind("bullmq", ("redis", "rediss"), _IMPORT_OPTIONS | _CLIENT_CERTIFICATE | {"prefix"}),
 }
 
 
-def _text(raw: Any, key: str) -> str:
+def _read_text(raw: Any, key: str) -> str:
     return check_label(raw, key, max_length=4096)
 
 
-def _name(raw: Any, key: str) -> str:
-    if len(_text(raw, key).encode()) > 255:
+def _read_name(raw: Any, key: str) -> str:
+    if len(_read_text(raw, key).encode()) > 255:
         raise InvalidInput(f"{key} is longer than 255 bytes")
     return str(raw)
 
 
-def _seconds(raw: Any, key: str) -> float:
+def _read_seconds(raw: Any, key: str) -> float:
     if not (microseconds := duration_us(raw, key)):
         raise InvalidInput(f"{key} must be greater than 0")
     return microseconds / 1e6
 
 
-def _start(raw: Any, key: str) -> str:
-    if not re.fullmatch("beginning|end|group:.+", _text(raw, key)):
+def _read_start(raw: Any, key: str) -> str:
+    if not re.fullmatch("beginning|end|group:.+", _read_text(raw, key)):
         raise InvalidInput(f'{key} must be "beginning", "end" or "group:NAME"')
     return str(raw)
 
 
-def _bindings(raw: Any, key: str) -> tuple[tuple[str, str], ...]:
+def _read_bindings(raw: Any, key: str) -> tuple[tuple[str, str], ...]:
     def is_patterns(value: Any) -> bool:
         return isinstance(value, list | tuple) and all(isinstance(pattern, str) for pattern in value)
 
     if not isinstance(raw, Mapping) or not all(map(is_patterns, raw.values())):
         hint = 'for example: bindings = { shop = ["order.*"] }; use "#" for a fanout or headers exchange'
         raise InvalidInput(f"{key} must map each exchange to a list of routing key patterns", hint=hint)
-    return tuple((_name(exchange, key), pattern) for exchange, patterns in raw.items() for pattern in patterns)
+    return tuple((_read_name(exchange, key), pattern) for exchange, patterns in raw.items() for pattern in patterns)
 
 
-def _policy(raw: Any, key: str) -> Policy:
-    names = [item.name for item in fields(Policy)]
+def _read_policy(raw: Any, key: str) -> Policy:
+    names = [field.name for field in fields(Policy)]
     if isinstance(raw, Mapping) and raw.keys() <= set(names):
         # Policy reads numbers as microseconds, but in configuration they are seconds.
         durations = raw.keys() & {"max_age", "base", "cap", "floor", "retry_after_cap"}
@@ -109,43 +109,52 @@ class QueueSettings:
     )
     url: str = option(
         "",
-        _text,
+        _read_text,
         "The broker's URL, or a reference to it: ``env:NAME`` or ``file:/absolute/path``.",
         default_text="required, except for SQS",
         secret=True,
     )
     queue: str = option(
-        "", _name, "The queue or stream on the broker.", default_text="the table's name, unless ``exchange`` is set"
+        "",
+        _read_name,
+        "The queue or stream on the broker.",
+        default_text="the table's name, unless ``exchange`` is set",
     )
-    dead: str | None = option(None, _name, "The dead-letter queue or stream. Required for consuming and importing.")
-    exchange: str = option("", _name, "Publish through this exchange instead of directly to ``queue``.")
-    routing_key: str = option("", _name, "The routing key to use with ``exchange``.")
-    region: str | None = option(None, _name, "The AWS region.", default_text="from ``url`` or the AWS configuration")
-    prefix: str = option("bull", _name, "The BullMQ key prefix.")
-    group: str = option("redrive", _name, "The Redis consumer group.")
+    dead: str | None = option(
+        None, _read_name, "The dead-letter queue or stream. Required for consuming and importing."
+    )
+    exchange: str = option("", _read_name, "Publish through this exchange instead of directly to ``queue``.")
+    routing_key: str = option("", _read_name, "The routing key to use with ``exchange``.")
+    region: str | None = option(
+        None, _read_name, "The AWS region.", default_text="from ``url`` or the AWS configuration"
+    )
+    prefix: str = option("bull", _read_name, "The BullMQ key prefix.")
+    group: str = option("redrive", _read_name, "The Redis consumer group.")
     reclaim: float = option(
-        30.0, _seconds, "Time after which another worker takes over an unacknowledged entry.", unit="s"
+        30.0, _read_seconds, "Time after which another worker takes over an unacknowledged entry.", unit="s"
     )
     ca_file: str | None = option(
-        None, _text, "PEM file of certificate authorities to trust.", default_text="public authorities"
+        None, _read_text, "PEM file of certificate authorities to trust.", default_text="public authorities"
     )
-    cert_file: str | None = option(None, _text, "PEM file of the client certificate.")
-    key_file: str | None = option(None, _text, "PEM file of the client certificate's unencrypted key, if separate.")
-    timeout: float = option(10.0, _seconds, "Time limit for connecting and for each response.", unit="s")
-    policy: Policy = option(JOBS, _policy, "The retry policy for publishing.", default_text="as for jobs")  # noqa: RUF009
+    cert_file: str | None = option(None, _read_text, "PEM file of the client certificate.")
+    key_file: str | None = option(
+        None, _read_text, "PEM file of the client certificate's unencrypted key, if separate."
+    )
+    timeout: float = option(10.0, _read_seconds, "Time limit for connecting and for each response.", unit="s")
+    policy: Policy = option(JOBS, _read_policy, "The retry policy for publishing.", default_text="as for jobs")  # noqa: RUF009
     max_message: int | None = option(
         None, integer_in(1), "Message size limit, in bytes.", default_text="the broker's default"
     )
     consume: str | None = option(None, check_slug, "The handler that runs the queue's messages.")
     key: str | None = option(
         None,
-        _name,
+        _read_name,
         "Header or JSON field that holds a consumed message's idempotency key.",
         default_text="the message's ID",
     )
     tenant: str | None = option(
         None,
-        _name,
+        _read_name,
         "Header or JSON field that holds a consumed message's tenant.",
         default_text="the tenant ``default``",
     )
@@ -156,7 +165,7 @@ class QueueSettings:
     idempotent: bool = option(False, boolean, "Whether the queue's consumer can safely process a message twice.")
     watch: float | None = option(
         None,
-        _seconds,
+        _read_seconds,
         "How long a replay waits to see whether a message is dead-lettered again.",
         default_text="60 seconds, or on SQS the visibility timeout × (``maxReceiveCount`` + 1)",
     )
@@ -168,12 +177,12 @@ class QueueSettings:
     )
     bindings: tuple[tuple[str, str], ...] | None = option(
         None,
-        _bindings,
+        _read_bindings,
         "Every binding of the queue. Identifies the origin of a dead letter that records only its route.",
     )
     start: str | None = option(
         None,
-        _start,
+        _read_start,
         "Where a new consumer group starts: ``beginning``, ``end``, or ``group:NAME`` for the position of another "
         "group. Required if another group has read the stream.",
     )
@@ -233,20 +242,22 @@ def parse_queues(tables: Mapping[str, Any]) -> dict[str, QueueSettings]:
     for name, table in tables.items():
         with errors_at(f"queues.{name}", param="queues", kind=ConfigError):
             check_slug(name, "the name", max_length=80)
-            queues[name] = table if isinstance(table, QueueSettings) else _parse(name, table)
+            queues[name] = table if isinstance(table, QueueSettings) else _parse_queue(name, table)
     return queues
 
 
-def _parse(name: str, table: Any) -> QueueSettings:
+def _parse_queue(name: str, table: Any) -> QueueSettings:
     if not isinstance(table, Mapping):
         raise InvalidInput("expected a table, such as [queues.orders]")
     kind = OPTIONS["kind"](table.get("kind"), "kind")
-    allowed = {key: OPTIONS[key] for key in sorted(_COMMON | KINDS[kind].options)}
+    valid_options = {key: OPTIONS[key] for key in sorted(_COMMON_OPTIONS | KINDS[kind].options)}
     # A stricter similarity avoids a misleading suggestion for an option of another kind of broker.
-    values = read_table(table, allowed, noun=f"an option of {kind} queues", listing="the options are", similarity=0.75)
+    values = read_table(
+        table, valid_options, noun=f"an option of {kind} queues", listing="the options are", similarity=0.75
+    )
     url = values.get("url", "")
     if "exchange" not in values:
-        values.setdefault("queue", (kind == "sqs" and _queue_in(url)) or name)
+        values.setdefault("queue", (kind == "sqs" and _queue_name_in_url(url)) or name)
     settings = QueueSettings(name, **values)
     if looks_like_ref(url):
         parse_ref(url, "url")
@@ -279,7 +290,7 @@ def _check_combination(settings: QueueSettings) -> None:
         raise InvalidInput("queue and dead must both be FIFO queues, or both be standard queues")
 
 
-def _queue_in(url: str) -> str:
+def _queue_name_in_url(url: str) -> str:
     """Return the queue name in ``https://HOST/ACCOUNT/NAME``, or an empty string for any other URL."""
     parts = url.rstrip("/").split("/")
     return parts[4] if url.startswith("http") and len(parts) == 5 else ""
@@ -292,8 +303,8 @@ def _check_url(settings: QueueSettings, url: str) -> None:
     try:
         parts = urlsplit(url)
         # An @ after the host means that an unescaped password was cut short and would be read as the host.
-        stray = "@" in parts.path + parts.query + parts.fragment
-        valid = parts.scheme in schemes and parts.hostname and parts.port != 0 and not stray
+        has_stray_at = "@" in parts.path + parts.query + parts.fragment
+        valid = parts.scheme in schemes and parts.hostname and parts.port != 0 and not has_stray_at
     except ValueError:
         valid = False
     if not valid:
@@ -305,5 +316,5 @@ def _check_url(settings: QueueSettings, url: str) -> None:
         raise InvalidInput(f"ca_file and cert_file require TLS, so url must start with {parts.scheme}s://")
     if settings.kind == "sqs" and parts.username:
         raise InvalidInput("an SQS url cannot contain credentials", hint="use the AWS credential chain")
-    if settings.kind == "sqs" and _queue_in(url) not in ("", settings.queue):
+    if settings.kind == "sqs" and _queue_name_in_url(url) not in ("", settings.queue):
         raise InvalidInput("url and queue name different queues", hint="set queue to the last part of the URL")

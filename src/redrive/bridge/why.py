@@ -25,28 +25,30 @@ def why_with_queues(
     """Explain a target like :meth:`Insight.why`, adding a ``queue_STATE`` reason for each queue that it involves."""
     name = target or destination
     if handler is None:
-        related = [queue for queue in queues.values() if name in (None, queue.name)]
+        related_queues = [queue for queue in queues.values() if name in (None, queue.name)]
     else:
-        related = [queue for queue in queues.values() if handler in (queue.consume, queue.handler)]
+        related_queues = [queue for queue in queues.values() if handler in (queue.consume, queue.handler)]
     try:
-        because = Insight(ledger).why(target, destination=destination, handler=handler, actor=actor)
+        explanation = Insight(ledger).why(target, destination=destination, handler=handler, actor=actor)
     except NotFound:
-        if not related:
+        if not related_queues:
             raise
-        kind, subject = ("handler", handler) if handler else ("destination", related[0].name)
+        kind, subject = ("handler", handler) if handler else ("destination", related_queues[0].name)
         text = f"nothing is waiting in the ledger for {kind} {subject}"
-        because = StatusExplanation(
+        explanation = StatusExplanation(
             kind, subject, subject, ledger.estimate(), text, "nothing", None, None, (), None, (), None
         )
-    found = sorted(statuses(ledger, related), key=lambda status: (status.is_up, status.problem is None))
+    queue_statuses = sorted(statuses(ledger, related_queues), key=lambda status: (status.is_up, status.problem is None))
     reasons = [
-        StateReason(f"queue_{one.state}", f"queue {one.summary}") for one in found if one.problem or name or handler
+        StateReason(f"queue_{status.state}", f"queue {status.summary}")
+        for status in queue_statuses
+        if status.problem or name or handler
     ]
-    if name and related and (consumer := related[0].consume):
+    if name and related_queues and (consumer := related_queues[0].consume):
         reasons.append(
             StateReason("queue_consumed", f"for its consumed messages, run: redrive why --handler {consumer}")
         )
-    if because.code == "nothing" and reasons and (name or found[0].problem or found[0].messages):
-        first = reasons.pop(0)
-        because = replace(because, code=first.code, text=first.text)
-    return replace(because, also=(*because.also, *reasons))
+    if explanation.code == "nothing" and reasons and (name or queue_statuses[0].problem or queue_statuses[0].messages):
+        main_reason = reasons.pop(0)
+        explanation = replace(explanation, code=main_reason.code, text=main_reason.text)
+    return replace(explanation, also=(*explanation.also, *reasons))

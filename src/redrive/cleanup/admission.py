@@ -108,29 +108,32 @@ def admit(
     sweep is only recorded, and waits for confirmation.
     """
     sweep, rows = sweep_id(policy.name, due_at), target.rows(policy)
-    before, found, many = 0, list[SweepPartition](), FIRST
+    queued_count, pending, tenant_limit = 0, list[SweepPartition](), FIRST
     with target.writing(lock_ms=PATIENT_MS, statement_ms=LONG_MS, idle_ms=LONG_MS) as db:
         admit_alone(db, sweep)
-        _begin(db, rows, sweep, policy, due_at, now(), stop)
+        _record_sweep(db, rows, sweep, policy, due_at, now(), stop)
     while True:
         with target.writing(lock_ms=PATIENT_MS, statement_ms=LONG_MS) as db:
             admit_alone(db, sweep)
-            began = time.monotonic()
-            if found:  # another process may have advanced the counter, or a resume may have reset it
-                queued = sa.update(SWEEP).where(SWEEP.c.sweep == sweep, SWEEP.c.queued == before)
-                db.execute(queued.values(queued=found[-1].number))
+            started_s = time.monotonic()
+            if pending:  # another process may have advanced the counter, or a resume may have reset it
+                update_queued = sa.update(SWEEP).where(SWEEP.c.sweep == sweep, SWEEP.c.queued == queued_count)
+                db.execute(update_queued.values(queued=pending[-1].number))
             row = db.execute(sa.select(SWEEP).where(SWEEP.c.sweep == sweep)).one()
             if row.admitted_at is not None or row.cancelled_at is not None:
                 break
-            before, found = row.queued, _waiting(db, row) or _list(db, rows, row, now(), many)
-        many = resized(many, time.monotonic() - began, LISTS_S, 1, CHUNK)
-        if found:
-            queue(found)
+            queued_count, pending = (
+                row.queued,
+                _unqueued_partitions(db, row) or _store_next_partitions(db, rows, row, now(), tenant_limit),
+            )
+        tenant_limit = resized(tenant_limit, time.monotonic() - started_s, LISTS_S, 1, CHUNK)
+        if pending:
+            queue(pending)
     erase_earlier(target, policy.name, due_at)
     return sweep
 
 
-def _begin(
+def _record_sweep(
     db: Connection, rows: Rows, sweep: str, policy: RetentionPolicy, due_at: int, now: int, stop: str | None
 ) -> None:
     """Record a new sweep with its table, holds, action and cutoff time, so that it cannot cover more rows later.
@@ -139,15 +142,15 @@ def _begin(
     """
     if db.execute(sa.select(SWEEP.c.sweep).where(SWEEP.c.sweep == sweep)).first() is not None:
         return
-    ahead = due_at - own_time(db)
-    if ahead > AHEAD:
+    ahead_us = due_at - own_time(db)
+    if ahead_us > AHEAD:
         raise ConfigError(
-            f"{sweep} is for a time that is {span(ahead)} ahead of the swept database's clock",
+            f"{sweep} is for a time that is {span(ahead_us)} ahead of the swept database's clock",
             param="at",
             hint="ledger time may have run ahead; if so, stop all workers and run: redrive verify --repair-clock",
         )
     cutoff_at = due_at - policy.keep_us
-    frozen = {
+    sweep_values = {
         "sweep": sweep,
         "policy": policy.name,
         "policy_version": policy.version,
@@ -159,142 +162,156 @@ def _begin(
         "cancelled_at": None if stop is None else now,
         "cancelled_why": stop,
     }
-    db.execute(sa.insert(SWEEP).values(**frozen, began_at=now, partitions=0, queued=0))
+    db.execute(sa.insert(SWEEP).values(**sweep_values, began_at=now, partitions=0, queued=0))
     supersede_earlier(db, policy.name, sweep, due_at, now)
     if policy.divide is not None:
-        count = _list_all(db, policy.name, sweep, partitions(db, rows, policy.divide, cutoff_at))
+        count = _store_custom_partitions(db, policy.name, sweep, partitions(db, rows, policy.divide, cutoff_at))
         db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep).values(listed=DIVIDED, partitions=count))
 
 
-def _list_all(db: Connection, policy: str, sweep: str, divided: Iterable[dict[str, Any]]) -> int:
+def _store_custom_partitions(db: Connection, policy: str, sweep: str, all_bounds: Iterable[dict[str, Any]]) -> int:
     """Store the sweep partitions that the policy's custom ``divide`` function yields, and return how many there are.
 
     This runs in the transaction that begins the sweep, so the function is called once and an error leaves no trace.
     """
-    count, numbered = 0, enumerate(divided, 1)
+    count, numbered = 0, enumerate(all_bounds, 1)
     while chunk := list(islice(numbered, CHUNK)):
-        made = [
+        entries = [
             (SweepPartition(policy, sweep, number, 0, str(bounds["tenant"]), bounds["key"]), bounds)
             for number, bounds in chunk
         ]
-        known = PARTITION.c.delivery.in_([one.delivery for one, _ in made])
-        listed = set(db.scalars(sa.select(PARTITION.c.delivery).where(known)))
-        for one, _ in made:
-            if one.delivery in listed:
+        in_chunk = PARTITION.c.delivery.in_([partition.delivery for partition, _ in entries])
+        stored_ids = set(db.scalars(sa.select(PARTITION.c.delivery).where(in_chunk)))
+        for partition, _ in entries:
+            if partition.delivery in stored_ids:
                 hint = "give each of a tenant's partitions a different key"
-                raise InvalidInput(f"divide yielded {one.name} of {one.tenant} twice", param="divide", hint=hint)
-            listed.add(one.delivery)
-        add_partitions(db, [_row(*each) for each in made])
-        count += len(made)
-    _put_in_order(db, sweep)
-    _check_apart(db, sweep)
+                raise InvalidInput(
+                    f"divide yielded {partition.name} of {partition.tenant} twice", param="divide", hint=hint
+                )
+            stored_ids.add(partition.delivery)
+        add_partitions(db, [_partition_row(*entry) for entry in entries])
+        count += len(entries)
+    _renumber_partitions(db, sweep)
+    _check_no_overlap(db, sweep)
     return count
 
 
-def _check_apart(db: Connection, sweep: str) -> None:
+def _check_no_overlap(db: Connection, sweep: str) -> None:
     """Raise :class:`InvalidInput` if a row is in two partitions: it would be counted twice."""
-    part, bounds = PARTITION.c, PARTITION.c.bounds
+    columns, bounds = PARTITION.c, PARTITION.c.bounds
     since, until = (
-        sa.func.coalesce(sa.cast(bounds[name].as_string(), sa.BigInteger), where_none)
-        for name, where_none in (("since_at", 0), ("until_at", FOREVER))
+        sa.func.coalesce(sa.cast(bounds[name].as_string(), sa.BigInteger), default)
+        for name, default in (("since_at", 0), ("until_at", FOREVER))
     )
     # Large partitions were split further. Compare only their first parts, which have no starting position.
-    whole = part.sweep == sweep, bounds["after"].as_string().is_(None)
-    before = sa.func.max(until).over(partition_by=part.tenant, order_by=(since, part.number), rows=(None, -1))
-    told = sa.select(part.tenant, bounds["key"].as_string().label("key"), since.label("since"), before.label("before"))
-    each = told.where(*whole).subquery()
-    found = db.execute(sa.select(each).where(each.c.since < each.c.before).limit(1)).first()
-    if found is not None:
+    first_parts = columns.sweep == sweep, bounds["after"].as_string().is_(None)
+    previous_until = sa.func.max(until).over(
+        partition_by=columns.tenant, order_by=(since, columns.number), rows=(None, -1)
+    )
+    range_query = sa.select(
+        columns.tenant, bounds["key"].as_string().label("key"), since.label("since"), previous_until.label("before")
+    )
+    ranges = range_query.where(*first_parts).subquery()
+    overlap = db.execute(sa.select(ranges).where(ranges.c.since < ranges.c.before).limit(1)).first()
+    if overlap is not None:
         hint = "the since and until ranges of a tenant's partitions must not overlap"
         raise InvalidInput(
-            f"divide yielded {found.key} of {found.tenant}, which overlaps another partition",
+            f"divide yielded {overlap.key} of {overlap.tenant}, which overlaps another partition",
             param="divide",
             hint=hint,
         )
 
 
-def _put_in_order(db: Connection, sweep: str) -> None:
+def _renumber_partitions(db: Connection, sweep: str) -> None:
     """Number each tenant's partitions consecutively, as reports expect."""
-    part = PARTITION.c
-    first = sa.func.min(part.number).over(partition_by=part.tenant).label("first")
-    listed = sa.select(part.delivery, part.number, first).where(part.sweep == sweep).subquery()
-    place = sa.func.row_number().over(order_by=(listed.c.first, listed.c.number)).label("place")
-    order = sa.select(listed.c.delivery, listed.c.number, place).subquery()
-    moved = sa.update(PARTITION).where(part.delivery == order.c.delivery, order.c.number != order.c.place)
-    db.execute(moved.values(number=-order.c.place))  # numbers are unique at every moment
-    db.execute(sa.update(PARTITION).where(part.sweep == sweep, part.number < 0).values(number=-part.number))
+    columns = PARTITION.c
+    first_number = sa.func.min(columns.number).over(partition_by=columns.tenant).label("first")
+    stored = sa.select(columns.delivery, columns.number, first_number).where(columns.sweep == sweep).subquery()
+    new_number = sa.func.row_number().over(order_by=(stored.c.first, stored.c.number)).label("place")
+    renumbered = sa.select(stored.c.delivery, stored.c.number, new_number).subquery()
+    renumber = sa.update(PARTITION).where(
+        columns.delivery == renumbered.c.delivery, renumbered.c.number != renumbered.c.place
+    )
+    db.execute(renumber.values(number=-renumbered.c.place))  # numbers are unique at every moment
+    db.execute(sa.update(PARTITION).where(columns.sweep == sweep, columns.number < 0).values(number=-columns.number))
 
 
-def _waiting(db: Connection, sweep: Any) -> list[SweepPartition]:
+def _unqueued_partitions(db: Connection, sweep: Any) -> list[SweepPartition]:
     """Return the sweep's next stored partitions whose jobs may not have been enqueued yet."""
     if sweep.partitions == sweep.queued:
         return []
-    part = PARTITION.c
-    listed = sa.select(part.number, part.round, part.tenant, part.bounds).where(
-        part.sweep == sweep.sweep, part.number > sweep.queued, part.result.is_(None)
+    columns = PARTITION.c
+    query = sa.select(columns.number, columns.round, columns.tenant, columns.bounds).where(
+        columns.sweep == sweep.sweep, columns.number > sweep.queued, columns.result.is_(None)
     )
     return [
         SweepPartition(sweep.policy, sweep.sweep, number, round_, tenant, bounds.get("key"))
-        for number, round_, tenant, bounds in db.execute(listed.order_by(part.number).limit(CHUNK))
+        for number, round_, tenant, bounds in db.execute(query.order_by(columns.number).limit(CHUNK))
     ]
 
 
-def _list(db: Connection, rows: Rows, sweep: Any, now: int, many: int) -> list[SweepPartition]:
-    """Store and return the partitions of up to ``many`` more tenants. If none remain, mark the sweep fully enqueued."""
-    mine = sa.update(SWEEP).where(SWEEP.c.sweep == sweep.sweep)
-    bounds, listed = list[Scope](), None
+def _store_next_partitions(db: Connection, rows: Rows, sweep: Any, now: int, tenant_limit: int) -> list[SweepPartition]:
+    """Store and return the partitions of up to ``tenant_limit`` more tenants. If none remain, mark the sweep fully enqueued."""
+    update_sweep = sa.update(SWEEP).where(SWEEP.c.sweep == sweep.sweep)
+    scopes, cursor = list[Scope](), None
     if sweep.listed != DIVIDED:
-        bounds, listed = _next(db, rows, sweep.cutoff_at, many, *(sweep.listed or (None, None)))
-    if listed is None:
-        db.execute(mine.values(admitted_at=now))
+        scopes, cursor = _next_scopes(db, rows, sweep.cutoff_at, tenant_limit, *(sweep.listed or (None, None)))
+    if cursor is None:
+        db.execute(update_sweep.values(admitted_at=now))
         return []
-    numbered = enumerate(bounds, sweep.partitions + 1)
-    made = [
+    numbered = enumerate(scopes, sweep.partitions + 1)
+    entries = [
         (
-            SweepPartition(sweep.policy, sweep.sweep, number, 0, str(one.tenant)),
-            {"tenant": one.tenant, "after": one.after, "upto": one.upto}
-            | rows.period_bounds(db, one.tenant, sweep.cutoff_at),
+            SweepPartition(sweep.policy, sweep.sweep, number, 0, str(scope.tenant)),
+            {"tenant": scope.tenant, "after": scope.after, "upto": scope.upto}
+            | rows.period_bounds(db, scope.tenant, sweep.cutoff_at),
         )
-        for number, one in numbered
+        for number, scope in numbered
     ]
-    if made:
-        add_partitions(db, [_row(*each) for each in made])
-    db.execute(mine.values(listed=listed, partitions=sweep.partitions + len(bounds)))
-    return [partition for partition, _ in made]
+    if entries:
+        add_partitions(db, [_partition_row(*entry) for entry in entries])
+    db.execute(update_sweep.values(listed=cursor, partitions=sweep.partitions + len(scopes)))
+    return [partition for partition, _ in entries]
 
 
-def _next(
-    db: Connection, rows: Rows, cutoff_at: int, many: int, tenant: Value | None, place: Place | None
+def _next_scopes(
+    db: Connection, rows: Rows, cutoff_at: int, tenant_limit: int, tenant: Value | None, position: Place | None
 ) -> tuple[list[Scope], tuple[Value, Place | None] | None]:
     """Return the row ranges of a sweep's next partitions, and a cursor to continue from (None at the end).
 
-    The cursor is a ``tenant`` and, if only some of its rows are covered so far, the ``place`` of the last such row.
+    The cursor is a ``tenant`` and, if only some of its rows are covered so far, the ``position`` of the last such row.
     """
-    if tenant is not None and place is not None:
-        return _divide(db, rows, Scope(tenant, cutoff_at, place))
-    found: list[Scope] = []
-    tenants = db.execute(*rows.tenants(tenant, cutoff_at, many)).all()
-    for name, has_old_rows, has_many in tenants:
-        if has_many:
-            divided, reached = _divide(db, rows, Scope(name, cutoff_at))
-            return found + divided, reached
+    if tenant is not None and position is not None:
+        return _split_tenant(db, rows, Scope(tenant, cutoff_at, position))
+    scopes: list[Scope] = []
+    tenants = db.execute(*rows.tenants(tenant, cutoff_at, tenant_limit)).all()
+    for name, has_old_rows, needs_split in tenants:
+        if needs_split:
+            pieces, cursor = _split_tenant(db, rows, Scope(name, cutoff_at))
+            return scopes + pieces, cursor
         if has_old_rows:
-            found.append(Scope(name, cutoff_at))
-    return found, (tenants[-1][0], None) if tenants else None
+            scopes.append(Scope(name, cutoff_at))
+    return scopes, (tenants[-1][0], None) if tenants else None
 
 
-def _divide(db: Connection, rows: Rows, rest: Scope) -> tuple[list[Scope], tuple[Value, Place | None]]:
+def _split_tenant(db: Connection, rows: Rows, remaining: Scope) -> tuple[list[Scope], tuple[Value, Place | None]]:
     """Split a tenant's remaining rows into partitions, up to count and time limits. Return them and a resume cursor."""
-    found, until = list[Scope](), time.monotonic() + LISTS_S
-    for piece in islice(rows.pieces(db, rest), BORDERS):
-        found.append(piece)
-        if time.monotonic() > until:
+    pieces, deadline = list[Scope](), time.monotonic() + LISTS_S
+    for piece in islice(rows.pieces(db, remaining), BORDERS):
+        pieces.append(piece)
+        if time.monotonic() > deadline:
             break
-    return found, (rest.tenant, found[-1].upto)
+    return pieces, (remaining.tenant, pieces[-1].upto)
 
 
-def _row(made: SweepPartition, bounds: dict[str, Any]) -> dict[str, Any]:
+def _partition_row(partition: SweepPartition, bounds: dict[str, Any]) -> dict[str, Any]:
     """Build the row of a new partition."""
     counts = dict.fromkeys(("round", "fence", "batches", "deleted", "children", "held", "narrowed"), 0)
-    told = {"sweep": made.sweep, "number": made.number, "tenant": made.tenant, "bounds": bounds, "digest": ""}
-    return {"delivery": made.delivery, **told, **counts}
+    columns = {
+        "sweep": partition.sweep,
+        "number": partition.number,
+        "tenant": partition.tenant,
+        "bounds": bounds,
+        "digest": "",
+    }
+    return {"delivery": partition.delivery, **columns, **counts}

@@ -29,7 +29,7 @@ def findings(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding]:
             row_key_of(catalog, link)
     except ConfigError as exc:
         return [PolicyFinding(policy.name, True, exc.message, exc.hint)]
-    return [PolicyFinding(policy.name, *problem) for problem in missing(db, _needs(graph, jobs))]
+    return [PolicyFinding(policy.name, *problem) for problem in missing(db, _required_privileges(graph, jobs))]
 
 
 def abandoned(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding]:
@@ -49,7 +49,7 @@ def abandoned(db: Connection, policy: RetentionPolicy) -> list[PolicyFinding]:
     ]
 
 
-def _needs(graph: Graph, jobs: Iterable[AfterDelete]) -> Iterator[RequiredPrivilege]:
+def _required_privileges(graph: Graph, jobs: Iterable[AfterDelete]) -> Iterator[RequiredPrivilege]:
     """Yield the privileges on the application's tables that ``archive`` and ``after_delete`` add to a sweep's."""
     policy = graph.policy
     if policy.archive_us is not None:

@@ -26,7 +26,7 @@ RecordKey = tuple[Any, ...]
 """The key of a row of the swept table, which identifies its record within one archived batch."""
 ROW_NUMBER: Final = "redrive_row"
 """The column of :meth:`Part.as_query` that contains each row's index."""
-_INTEGERS: Final = ("smallint", "integer", "bigint")
+_INTEGER_TYPES: Final = ("smallint", "integer", "bigint")
 
 
 class LiveColumn(NamedTuple):
@@ -70,7 +70,8 @@ class Layout:
     def document(self, row: Row) -> dict[str, Any]:
         """Return a row as a JSON object, for exports and job payloads."""
         return {
-            name: _json_value(value, kind) for name, kind, value in zip(self.columns, self.types, row, strict=False)
+            name: _json_value(value, column_type)
+            for name, column_type, value in zip(self.columns, self.types, row, strict=False)
         }
 
 
@@ -112,16 +113,16 @@ class Part:
         positions = {name: position for position, name in enumerate(self.layout.columns)}
         if dialect_of(db) == "postgres":
             source = "jsonb_array_elements(CAST(:rows AS jsonb)) WITH ORDINALITY AS archived (value, number)"
-            selected, template = [f"number - 1 AS {ROW_NUMBER}"], "value ->> {}"
+            select_items, template = [f"number - 1 AS {ROW_NUMBER}"], "value ->> {}"
         else:
-            _register(db)
-            source, selected, template = "json_each(:rows)", [f"key AS {ROW_NUMBER}"], "redrive_archived(value, {})"
+            _register_sqlite_function(db)
+            source, select_items, template = "json_each(:rows)", [f"key AS {ROW_NUMBER}"], "redrive_archived(value, {})"
         for name in dict.fromkeys(columns):
             value = template.format(positions[name]) if name in positions else "NULL"
-            kind = live[name].type if name in live else None
-            typed = f"CAST({value} AS {escaped(kind)})" if kind else value
-            selected.append(f"{typed} AS {identifier(name)}")
-        return compose("archived_rows", columns=", ".join(selected), source=source)
+            column_type = live[name].type if name in live else None
+            cast_value = f"CAST({value} AS {escaped(column_type)})" if column_type else value
+            select_items.append(f"{cast_value} AS {identifier(name)}")
+        return compose("archived_rows", columns=", ".join(select_items), source=source)
 
     @cached_property
     def parameters(self) -> dict[str, str]:
@@ -160,13 +161,13 @@ def escaped(sql: str) -> str:
 
 def dump_rows(rows: Iterable[Row]) -> str:
     """Encode rows for storage."""
-    return json.dumps([[_tagged(value) for value in row] for row in rows], separators=(",", ":"))
+    return json.dumps([[_encode_value(value) for value in row] for row in rows], separators=(",", ":"))
 
 
 def load_parts(db: Connection, archive: str) -> list[Part]:
     """Read the parts of an archived batch, in the order of deletion."""
-    stored = sa.select(ARCHIVE_PART).where(ARCHIVE_PART.c.archive == archive).order_by(ARCHIVE_PART.c.position)
-    return [Part(part.position, Layout.loads(part.layout), _loads(part.data)) for part in db.execute(stored)]
+    query = sa.select(ARCHIVE_PART).where(ARCHIVE_PART.c.archive == archive).order_by(ARCHIVE_PART.c.position)
+    return [Part(part.position, Layout.loads(part.layout), _loads(part.data)) for part in db.execute(query)]
 
 
 def records_in(parts: Iterable[Part]) -> list[RecordKey]:
@@ -179,41 +180,41 @@ def keep_only(
 ) -> None:
     """Remove all other records from an archived batch, and apply ``changes`` to its row."""
     for part in parts:
-        stored = ARCHIVE_PART.c.archive == archive, ARCHIVE_PART.c.position == part.position
-        remaining = part.of(records).rows
-        if not remaining:
-            db.execute(sa.delete(ARCHIVE_PART).where(*stored))
-        elif len(remaining) < len(part.rows):
-            db.execute(sa.update(ARCHIVE_PART).where(*stored).values(data=dump_rows(remaining)))
+        is_this_part = ARCHIVE_PART.c.archive == archive, ARCHIVE_PART.c.position == part.position
+        remaining_rows = part.of(records).rows
+        if not remaining_rows:
+            db.execute(sa.delete(ARCHIVE_PART).where(*is_this_part))
+        elif len(remaining_rows) < len(part.rows):
+            db.execute(sa.update(ARCHIVE_PART).where(*is_this_part).values(data=dump_rows(remaining_rows)))
     changes |= {"records": len(records)} | ({} if records else {"held": 0, "due_at": None})
     db.execute(sa.update(ARCHIVE).where(ARCHIVE.c.id == archive).values(**changes))
 
 
-def _tagged(value: Any) -> Any:
+def _encode_value(value: Any) -> Any:
     if isinstance(value, bytes):
         return {"blob": value.hex()}
     return {"real": value.hex()} if isinstance(value, float) else value
 
 
-def _untagged(value: dict[str, str]) -> bytes | float:
+def _decode_value(value: dict[str, str]) -> bytes | float:
     return bytes.fromhex(value["blob"]) if "blob" in value else float.fromhex(value["real"])
 
 
 def _loads(text: str) -> Any:
-    return json.loads(text, object_hook=_untagged)
+    return json.loads(text, object_hook=_decode_value)
 
 
-def _json_value(value: Any, kind: str) -> Any:
+def _json_value(value: Any, column_type: str) -> Any:
     if isinstance(value, bytes):
         return f"\\x{value.hex()}"  # as PostgreSQL writes it
     if isinstance(value, float) and abs(value) == float("inf"):
         return "Infinity" if value > 0 else "-Infinity"
-    if value is not None and kind in _INTEGERS:
+    if value is not None and column_type in _INTEGER_TYPES:
         return int(value)
-    return value == "true" if value is not None and kind == "boolean" else value
+    return value == "true" if value is not None and column_type == "boolean" else value
 
 
-def _register(db: Connection) -> None:
+def _register_sqlite_function(db: Connection) -> None:
     """Define the SQLite function that reads one value of an archived row."""
     connection, parse = db.connection.driver_connection, lru_cache(maxsize=1)(_loads)
     assert connection is not None

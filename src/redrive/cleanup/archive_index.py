@@ -82,7 +82,7 @@ class ArchiveIndex:
         for key, reference, batch in zip(keys, resets.values(link), self.find(db, table, row_key, keys), strict=True):
             if batch is not None and accepts(batch):
                 by_batch[batch.id][text_key(key)] = reference
-        changed = 0
+        changed_count = 0
         for batch_id, references in sorted(by_batch.items()):
             db.execute(sa.select(ARCHIVE.c.id).where(ARCHIVE.c.id == batch_id).with_for_update())
             for part in deleted_parts(load_parts(db, batch_id), table, (*row_key, *link)):
@@ -92,11 +92,11 @@ class ArchiveIndex:
                     if text_key(key) in references and None in current
                 }
                 if replacements:
-                    stored = ARCHIVE_PART.c.archive == batch_id, ARCHIVE_PART.c.position == part.position
+                    is_this_part = ARCHIVE_PART.c.archive == batch_id, ARCHIVE_PART.c.position == part.position
                     data = dump_rows(part.with_values(link, replacements).rows)
-                    db.execute(sa.update(ARCHIVE_PART).where(*stored).values(data=data))
-                    changed += len(replacements)
-        return changed
+                    db.execute(sa.update(ARCHIVE_PART).where(*is_this_part).values(data=data))
+                    changed_count += len(replacements)
+        return changed_count
 
 
 def deleted_parts(parts: Iterable[Part], table: str, columns: Sequence[str]) -> list[Part]:

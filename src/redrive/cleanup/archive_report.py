@@ -16,7 +16,7 @@ from redrive.cleanup.target import SweptDatabase, explained
 from redrive.errors import Conflict, NotFound
 from redrive.ledger.records import Record, iso
 
-_PAGE: Final = 1000
+_PAGE_SIZE: Final = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,13 +42,13 @@ class ArchiveView(Record):
         """Return the lines that state when the sweep's data is finally erased."""
         lines = []
         if self.records > self.held and self.first_expires_at is not None and self.expires_at is not None:
-            first, last = _minute(self.first_expires_at), _minute(self.expires_at)
+            first, last = _format_minute(self.first_expires_at), _format_minute(self.expires_at)
             period = f"at {last}" if first == last else f"between {first} and {last}"
             lines.append(f"archived records: {self.records - self.held:,}, to be finally erased {period}")
         if self.held:
             lines.append(f"archived records kept by legal holds: {self.held:,}, to be finally erased on release")
         if self.erased_at is not None:
-            lines.append(f"finally erased records: {self.erased:,}, the last at {_minute(self.erased_at)}")
+            lines.append(f"finally erased records: {self.erased:,}, the last at {_format_minute(self.erased_at)}")
         if self.restored:
             lines.append(f"restored records: {self.restored:,}")
         if self.pending_jobs:
@@ -78,35 +78,35 @@ def summary(db: Connection, sweep: str, tenants: Collection[str] | None = None) 
 
 def require(db: Connection, sweep: str, tenants: Collection[str] | None) -> None:
     """Raise an error if a sweep never archived any rows of the tenants, or if they have all been erased."""
-    whole = summary(db, sweep)
-    if whole is None or not whole.records + whole.restored + whole.erased:
+    sweep_totals = summary(db, sweep)
+    if sweep_totals is None or not sweep_totals.records + sweep_totals.restored + sweep_totals.erased:
         hint = 'only rows that were deleted while the policy had an option such as archive = "30d" can be restored'
         raise Conflict(f"{sweep} has archived no rows", param="sweep", hint=hint)
-    selected = summary(db, sweep, tenants) or ArchiveView()
-    if selected.erased_at is not None and not selected.records + selected.restored:
-        raise Conflict(f"the archive of {sweep} was erased at {iso(selected.erased_at)}", param="sweep")
-    if not selected.records + selected.restored:
-        what = f"{sweep} has archived no rows of tenant {', '.join(sorted(tenants or ()))}"
-        raise NotFound(what, param="tenant", hint=f"to list its tenants, run: redrive sweep report {sweep}")
+    tenant_totals = summary(db, sweep, tenants) or ArchiveView()
+    if tenant_totals.erased_at is not None and not tenant_totals.records + tenant_totals.restored:
+        raise Conflict(f"the archive of {sweep} was erased at {iso(tenant_totals.erased_at)}", param="sweep")
+    if not tenant_totals.records + tenant_totals.restored:
+        message = f"{sweep} has archived no rows of tenant {', '.join(sorted(tenants or ()))}"
+        raise NotFound(message, param="tenant", hint=f"to list its tenants, run: redrive sweep report {sweep}")
 
 
 def layouts(db: Connection, sweep: str, tenants: Collection[str] | None) -> list[Layout]:
     """Return the distinct layouts of a sweep's archived rows."""
-    stored = sa.select(ARCHIVE_PART.c.layout).join(ARCHIVE, ARCHIVE.c.id == ARCHIVE_PART.c.archive)
-    return list(map(Layout.loads, db.scalars(stored.where(*selection(sweep, tenants)).distinct())))
+    query = sa.select(ARCHIVE_PART.c.layout).join(ARCHIVE, ARCHIVE.c.id == ARCHIVE_PART.c.archive)
+    return list(map(Layout.loads, db.scalars(query.where(*selection(sweep, tenants)).distinct())))
 
 
 def batches(target: SweptDatabase, sweep: str, tenants: Collection[str] | None) -> Iterator[str]:
     """Yield the IDs of a sweep's archived batches that still have records, latest first."""
-    latest = sa.select(ARCHIVE.c.number, ARCHIVE.c.id).where(*selection(sweep, tenants), ARCHIVE.c.records > 0)
-    query = latest = latest.order_by(ARCHIVE.c.number.desc()).limit(_PAGE)
+    base_query = sa.select(ARCHIVE.c.number, ARCHIVE.c.id).where(*selection(sweep, tenants), ARCHIVE.c.records > 0)
+    query = base_query = base_query.order_by(ARCHIVE.c.number.desc()).limit(_PAGE_SIZE)
     while True:
         with explained(), target.reading() as db:
             page = db.execute(query).all()
         if not page:
             return
         yield from (archive for _, archive in page)
-        query = latest.where(ARCHIVE.c.number < page[-1].number)
+        query = base_query.where(ARCHIVE.c.number < page[-1].number)
 
 
 def export(target: SweptDatabase, sweep: str, tenants: Collection[str] | None) -> Iterator[dict[str, Any]]:
@@ -122,7 +122,7 @@ def export(target: SweptDatabase, sweep: str, tenants: Collection[str] | None) -
                 yield {**common, "record": record_text(record), **source, "row": part.layout.document(row)}
 
 
-def _minute(at: int) -> str:
+def _format_minute(at: int) -> str:
     return f"{iso(at)[:16]}Z"
 
 

@@ -34,10 +34,10 @@ BLOCKED: Final = sa.func.coalesce(PARTITION.c.bounds["blocked"].as_integer(), 0)
 """The blocked rows of a finished partition. Stored in ``bounds`` so that installed tables need no new column."""
 FAILING: Final = PARTITION.c.problem.is_not(None) & PARTITION.c.bounds["failing"].as_string().is_not(None)
 """Whether a partition's problem makes its attempts fail until an operator fixes it, as a renamed column does."""
-_PARTITION: Final = sa.select(PARTITION).where(PARTITION.c.delivery == sa.bindparam("mine")).with_for_update()
-_PROGRESS: Final = sa.update(PARTITION).where(PARTITION.c.delivery == sa.bindparam("mine"))
-_SWEEP: Final = sa.select(SWEEP).where(SWEEP.c.sweep == sa.bindparam("mine"))
-_RECEIPT: Final = sa.insert(RECEIPT)
+_LOCK_PARTITION: Final = sa.select(PARTITION).where(PARTITION.c.delivery == sa.bindparam("mine")).with_for_update()
+_UPDATE_PARTITION: Final = sa.update(PARTITION).where(PARTITION.c.delivery == sa.bindparam("mine"))
+_SELECT_SWEEP: Final = sa.select(SWEEP).where(SWEEP.c.sweep == sa.bindparam("mine"))
+_INSERT_RECEIPT: Final = sa.insert(RECEIPT)
 
 
 class PartitionResult(enum.StrEnum):
@@ -104,104 +104,108 @@ def take(
     Raises :class:`LeaseLost` if a later attempt has begun, :class:`NoPartition` and :class:`NotDone`.
     """
     now = clock()
-    part = _mine(db, delivery, fence)
-    if part.result is not None:
-        return BatchResult(0, PartitionResult(part.result))
-    by = {"policy_version": policy.version, "hold_version": _guard(db, rows, part)}
-    sweep = db.execute(_SWEEP, {"mine": part.sweep}).one()
+    partition = _lock_partition(db, delivery, fence)
+    if partition.result is not None:
+        return BatchResult(0, PartitionResult(partition.result))
+    versions = {"policy_version": policy.version, "hold_version": _lock_holds(db, rows, partition)}
+    sweep = db.execute(_SELECT_SWEEP, {"mine": partition.sweep}).one()
     if sweep.cancelled_at is not None:
-        return _end(db, part, now, PartitionResult.CANCELLED, by)
+        return _end_partition(db, partition, now, PartitionResult.CANCELLED, versions)
     if not policy.enabled:
-        return _end(db, part, now, PartitionResult.DISABLED, by)
+        return _end_partition(db, partition, now, PartitionResult.DISABLED, versions)
     if not rows.graph.may_do(sweep.subject):
-        return _leave(db, part, now, by)
+        return _postpone_partition(db, partition, now, versions)
     if not rows.graph.unique:
         raise ConfigError(f"the key of {policy.table} is not unique", param="key", hint="run: redrive retention check")
     # Ledger time may be ahead, so a row must also have expired by the clock of its own database.
     as_of = min(sweep.due_at, own_time(db))
     cutoff_at = min(sweep.cutoff_at, as_of - policy.keep_us)
-    authorised = replace(Scope.of(part.bounds, sweep.admitted_cutoff_at), as_of=as_of)
+    admitted_scope = replace(Scope.of(partition.bounds, sweep.admitted_cutoff_at), as_of=as_of)
     if policy.periods is not None:
-        current = db.execute(*rows.tenant_cutoff(replace(authorised, cutoff_at=cutoff_at))).scalar_one()
-        cutoff_at = min(current, authorised.cutoff_at)
-    whole = replace(authorised, cutoff_at=min(cutoff_at, authorised.cutoff_at))
+        tenant_cutoff_at = db.execute(*rows.tenant_cutoff(replace(admitted_scope, cutoff_at=cutoff_at))).scalar_one()
+        cutoff_at = min(tenant_cutoff_at, admitted_scope.cutoff_at)
+    scope = replace(admitted_scope, cutoff_at=min(cutoff_at, admitted_scope.cutoff_at))
 
-    rejections = RejectedRows.of(part.bounds)
+    rejections = RejectedRows.of(partition.bounds)
     if skip is None:
-        removed = remove(db, rows, policy, whole.beyond(part.cursor), size, sweep.secret, part.sweep)
-        rejections = replace(rejections, consecutive=0) if removed.deleted else rejections
+        removal = remove(db, rows, policy, scope.beyond(partition.cursor), size, sweep.secret, partition.sweep)
+        rejections = replace(rejections, consecutive=0) if removal.deleted else rejections
     else:
-        removed = _pass_over(db, rows, whole.beyond(part.cursor))
-        rejections = rejections.plus(skip) if removed.chosen else rejections
+        removal = _skip_next_row(db, rows, scope.beyond(partition.cursor))
+        rejections = rejections.plus(skip) if removal.chosen else rejections
     changes: dict[str, Any] = {
         "fence": fence,
-        "cursor": removed.last,
-        "began_at": part.began_at or now,
+        "cursor": removal.last,
+        "began_at": partition.began_at or now,
         "problem": None,
         "differs_at": None,
-        **by,
+        **versions,
     }
-    if removed.deleted or removed.children:
-        changes |= _receipt(db, part, removed, {"at": now, **by, "cutoff_at": cutoff_at})
-    result, rejected, bounds, deleted = None, None, part.bounds, part.deleted + removed.deleted
-    pass_ended = removed.chosen < size or rejections.exhausted
+    if removal.deleted or removal.children:
+        changes |= _write_receipt(db, partition, removal, {"at": now, **versions, "cutoff_at": cutoff_at})
+    result, rejected, bounds, deleted = None, None, partition.bounds, partition.deleted + removal.deleted
+    pass_ended = removal.chosen < size or rejections.exhausted
     if pass_ended:
         # The cursor has reached the end, but rows before it may have been freed since: count from the beginning.
-        if part.cursor is None and removed.due is not None and removed.deleted == removed.chosen:
-            left = ExpiredRowCounts(0, removed.due - removed.deleted, {})  # this batch began there and has counted them
+        if partition.cursor is None and removal.due is not None and removal.deleted == removal.chosen:
+            remaining = ExpiredRowCounts(
+                0, removal.due - removal.deleted, {}
+            )  # this batch began there and has counted them
         else:
-            left = rows.count(db, whole)
+            remaining = rows.count(db, scope)
         changes["cursor"] = None
-        if left.free == 0:
-            narrowed = 0 if authorised == whole else db.execute(*rows.left(authorised)).one()[0] - left.due
-            result = _result(deleted, left, narrowed)
-            if result is PartitionResult.EMPTY and policy.tenants is not None and not db.scalar(*rows.lives(whole)):
+        if remaining.free == 0:
+            narrowed = 0 if admitted_scope == scope else db.execute(*rows.left(admitted_scope)).one()[0] - remaining.due
+            result = _final_result(deleted, remaining, narrowed)
+            if result is PartitionResult.EMPTY and policy.tenants is not None and not db.scalar(*rows.lives(scope)):
                 result = PartitionResult.GONE
-            changes |= {"held": left.held, "narrowed": narrowed, "result": result, "ended_at": clock()}
-            bounds, changes["problem"] = _blocked(without_positions(bounds), left)
+            changes |= {"held": remaining.held, "narrowed": narrowed, "result": result, "ended_at": clock()}
+            bounds, changes["problem"] = _with_blocked_counts(without_positions(bounds), remaining)
             rejections = RejectedRows()
-        elif rejections.exhausted or (rejections.count and not _has_untried_rows(rejections, left, deleted)):
+        elif rejections.exhausted or (rejections.count and not _has_untried_rows(rejections, remaining, deleted)):
             rejected = changes["problem"] = rejections.describe(policy)
             rejections = RejectedRows()  # a replay tries every row again
         elif rejections.count:
             rejections = RejectedRows(deleted_before=deleted)
-    if (bounds := rejections.stored_in(bounds)) != part.bounds:
+    if (bounds := rejections.stored_in(bounds)) != partition.bounds:
         changes["bounds"] = bounds
-    changes["took_us"] = (part.took_us or 0) + clock() - now
-    db.execute(_PROGRESS, {"mine": delivery, **changes})
-    return BatchResult(removed.deleted, result, removed.chosen, again=pass_ended and result is None, rejected=rejected)
+    changes["took_us"] = (partition.took_us or 0) + clock() - now
+    db.execute(_UPDATE_PARTITION, {"mine": delivery, **changes})
+    return BatchResult(removal.deleted, result, removal.chosen, again=pass_ended and result is None, rejected=rejected)
 
 
 def count_pending(db: Connection, rows: Rows, delivery: str, limit: int) -> int:
     """Count, without locks, up to ``limit`` rows that a partition's next batch may remove."""
-    part = db.execute(sa.select(PARTITION).where(PARTITION.c.delivery == delivery)).one_or_none()
-    if part is None or part.result is not None or not rows.policy.enabled:
+    partition = db.execute(sa.select(PARTITION).where(PARTITION.c.delivery == delivery)).one_or_none()
+    if partition is None or partition.result is not None or not rows.policy.enabled:
         return 0
-    sweep = db.execute(_SWEEP, {"mine": part.sweep}).one()
+    sweep = db.execute(_SELECT_SWEEP, {"mine": partition.sweep}).one()
     if sweep.cancelled_at is not None or not rows.graph.may_do(sweep.subject):
         return 0
-    return len(db.execute(*rows.see(Scope.of(part.bounds, sweep.cutoff_at).beyond(part.cursor), limit=limit)).all())
+    return len(
+        db.execute(*rows.see(Scope.of(partition.bounds, sweep.cutoff_at).beyond(partition.cursor), limit=limit)).all()
+    )
 
 
-def _pass_over(db: Connection, rows: Rows, scope: Scope) -> RemovedRows:
+def _skip_next_row(db: Connection, rows: Rows, scope: Scope) -> RemovedRows:
     """Return the position of the next removable row, without removing it."""
-    place = db.execute(*rows.see(scope, limit=1)).first()
-    return RemovedRows(0, None, 0, "") if place is None else RemovedRows(1, list(place), 0, "")
+    position = db.execute(*rows.see(scope, limit=1)).first()
+    return RemovedRows(0, None, 0, "") if position is None else RemovedRows(1, list(position), 0, "")
 
 
-def _has_untried_rows(rejections: RejectedRows, left: ExpiredRowCounts, deleted: int) -> bool:
+def _has_untried_rows(rejections: RejectedRows, remaining: ExpiredRowCounts, deleted: int) -> bool:
     """Return whether a pass that skipped rows has freed others, such as parents in a tree."""
-    return left.free > rejections.count and deleted > rejections.deleted_before
+    return remaining.free > rejections.count and deleted > rejections.deleted_before
 
 
-def _guard(db: Connection, rows: Rows, part: Any) -> int | None:
+def _lock_holds(db: Connection, rows: Rows, partition: Any) -> int | None:
     """Lock the tenant's legal holds against changes during this batch, and return the counter of changes to them.
 
     Waits for uncommitted holds first. Returns None if the policy has no hold table. Raises :class:`ConfigError` if a
     table lacks its guard triggers.
     """
-    share_guard(db, part.sweep, part.tenant)
-    versions = [hold_version(db, guard, part.tenant) for guard in rows.graph.guards]
+    share_guard(db, partition.sweep, partition.tenant)
+    versions = [hold_version(db, guard, partition.tenant) for guard in rows.graph.guards]
     return None if rows.policy.holds is None else versions[0]
 
 
@@ -210,62 +214,64 @@ def without_positions(bounds: dict[str, Any]) -> dict[str, Any]:
     return {**bounds, "after": None, "upto": None}
 
 
-def _blocked(bounds: dict[str, Any], left: ExpiredRowCounts) -> tuple[dict[str, Any], str | None]:
+def _with_blocked_counts(bounds: dict[str, Any], remaining: ExpiredRowCounts) -> tuple[dict[str, Any], str | None]:
     """Return the bounds and the problem that record how many expired rows must stay because of related rows."""
-    if not left.blocked and "blocked" not in bounds:
+    if not remaining.blocked and "blocked" not in bounds:
         return bounds, None
-    problem = ", ".join(f"{count:,} blocked by {table}" for table, count in left.blocked_by.items())
-    return {**bounds, "blocked": left.blocked, "blocked_by": left.blocked_by}, problem or None
+    problem = ", ".join(f"{count:,} blocked by {table}" for table, count in remaining.blocked_by.items())
+    return {**bounds, "blocked": remaining.blocked, "blocked_by": remaining.blocked_by}, problem or None
 
 
-def _receipt(db: Connection, part: Any, removed: RemovedRows, facts: dict[str, Any]) -> dict[str, Any]:
+def _write_receipt(db: Connection, partition: Any, removed: RemovedRows, details: dict[str, Any]) -> dict[str, Any]:
     """Write the batch's receipt, and return the resulting changes to the partition."""
-    number = part.batches + 1
-    facts |= {"deleted": removed.deleted, "children": removed.children, "ids": removed.ids}
-    receipt = {"sweep": part.sweep, "partition": part.number, "number": number, **facts}
-    digest = chained(part.digest, receipt)
-    db.execute(_RECEIPT, {**receipt, "digest": digest})
-    sums = {"deleted": part.deleted + removed.deleted, "children": part.children + removed.children}
-    return {"batches": number, "digest": digest, **sums}
+    number = partition.batches + 1
+    details |= {"deleted": removed.deleted, "children": removed.children, "ids": removed.ids}
+    receipt = {"sweep": partition.sweep, "partition": partition.number, "number": number, **details}
+    digest = chained(partition.digest, receipt)
+    db.execute(_INSERT_RECEIPT, {**receipt, "digest": digest})
+    totals = {"deleted": partition.deleted + removed.deleted, "children": partition.children + removed.children}
+    return {"batches": number, "digest": digest, **totals}
 
 
-def _mine(db: Connection, delivery: str, fence: int) -> Any:
+def _lock_partition(db: Connection, delivery: str, fence: int) -> Any:
     """Lock and return a delivery's sweep partition. Raises :class:`LeaseLost` if a later attempt has taken it over."""
-    found = db.execute(_PARTITION, {"mine": delivery}).one_or_none()
-    if found is None:
+    partition = db.execute(_LOCK_PARTITION, {"mine": delivery}).one_or_none()
+    if partition is None:
         raise NoPartition
-    if found.fence > fence:
+    if partition.fence > fence:
         raise LeaseLost(f"a later attempt of {delivery} has begun", hint="nothing was deleted")
-    return found
+    return partition
 
 
-def _end(db: Connection, part: Any, now: int, result: PartitionResult, by: dict[str, Any]) -> BatchResult:
-    ended = {"result": result, "began_at": part.began_at or now, "ended_at": now, "cursor": None, **by}
-    db.execute(_PROGRESS, {"mine": part.delivery, **ended})
+def _end_partition(
+    db: Connection, partition: Any, now: int, result: PartitionResult, versions: dict[str, Any]
+) -> BatchResult:
+    changes = {"result": result, "began_at": partition.began_at or now, "ended_at": now, "cursor": None, **versions}
+    db.execute(_UPDATE_PARTITION, {"mine": partition.delivery, **changes})
     return BatchResult(0, result)
 
 
-def _leave(db: Connection, part: Any, now: int, by: dict[str, Any]) -> BatchResult:
+def _postpone_partition(db: Connection, partition: Any, now: int, versions: dict[str, Any]) -> BatchResult:
     """Postpone a partition because this worker's policy differs from the one that the sweep began with.
 
     During a rolling deployment, another worker may have a matching policy. If none appears for hours, end the
     partition. The next sweep covers its rows.
     """
-    since = part.differs_at or now
-    wait_us = left_to_others(since, now)
+    differs_since = partition.differs_at or now
+    wait_us = left_to_others(differs_since, now)
     if wait_us is None:
-        return _end(db, part, now, PartitionResult.DISABLED, by)
-    db.execute(_PROGRESS, {"mine": part.delivery, "differs_at": since, "problem": DIFFERS})
+        return _end_partition(db, partition, now, PartitionResult.DISABLED, versions)
+    db.execute(_UPDATE_PARTITION, {"mine": partition.delivery, "differs_at": differs_since, "problem": DIFFERS})
     return BatchResult(0, None, wait_us=wait_us)
 
 
 def note_problem(db: Connection, delivery: str, problem: str, *, failing: bool) -> None:
     """Record a partition's problem for the sweep report. See :data:`FAILING`."""
-    part = db.execute(_PARTITION, {"mine": delivery}).one_or_none()
-    if part is not None and part.result is None:
-        bounds = {name: value for name, value in part.bounds.items() if name != "failing"}
+    partition = db.execute(_LOCK_PARTITION, {"mine": delivery}).one_or_none()
+    if partition is not None and partition.result is None:
+        bounds = {name: value for name, value in partition.bounds.items() if name != "failing"}
         bounds |= {"failing": True} if failing else {}
-        db.execute(_PROGRESS, {"mine": delivery, "problem": problem, "bounds": bounds})
+        db.execute(_UPDATE_PARTITION, {"mine": delivery, "problem": problem, "bounds": bounds})
 
 
 def left_to_others(since: int, now: int) -> int | None:
@@ -273,16 +279,16 @@ def left_to_others(since: int, now: int) -> int | None:
 
     The delay grows with the time after ``since``, when the delivery was first postponed.
     """
-    left = since + LEFT_US - now
-    return max(MINUTE, min(now - since, left)) if left > 0 else None
+    remaining_us = since + LEFT_US - now
+    return max(MINUTE, min(now - since, remaining_us)) if remaining_us > 0 else None
 
 
-def _result(deleted: int, left: ExpiredRowCounts, narrowed: int) -> PartitionResult:
+def _final_result(deleted: int, remaining: ExpiredRowCounts, narrowed: int) -> PartitionResult:
     if deleted:
         return PartitionResult.DONE
-    if left.blocked:
+    if remaining.blocked:
         return PartitionResult.BLOCKED
-    return PartitionResult.HELD if left.held else PartitionResult.NARROWED if narrowed else PartitionResult.EMPTY
+    return PartitionResult.HELD if remaining.held else PartitionResult.NARROWED if narrowed else PartitionResult.EMPTY
 
 
 def chained(before: str, receipt: dict[str, Any]) -> str:

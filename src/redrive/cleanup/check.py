@@ -49,43 +49,50 @@ class PolicyFinding(Record):
 def look(db: Connection, policy: RetentionPolicy) -> Iterator[PolicyFinding]:
     """Yield the errors and notes for a policy."""
     try:
-        for problem in _problems(db, policy):
+        for problem in _find_problems(db, policy):
             yield PolicyFinding(policy.name, *problem)
     except ConfigError as exc:
         yield PolicyFinding(policy.name, True, exc.message, exc.hint)
 
 
-def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
+def _find_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     if warning := short_period(policy):
         yield False, warning, None
     check_installed(db, policy)
-    if denied := privileges.missing(db, privileges.to_resolve(policy)):
-        yield from denied
+    if missing_privileges := privileges.missing(db, privileges.to_resolve(policy)):
+        yield from missing_privileges
         return
     _check_visibility(db, privileges.to_resolve(policy))
     rows = Rows.of(db, policy)
     catalog = SchemaCatalog(db)
-    yield from _key(catalog, rows.graph)
-    yield from _references(rows.graph)
+    yield from _key_problems(catalog, rows.graph)
+    yield from _reference_notes(rows.graph)
     yield from _bypassed_policies(rows.graph)
-    if denied := privileges.missing(db, privileges.to_sweep(rows.graph)):
-        yield from denied
+    if missing_privileges := privileges.missing(db, privileges.to_sweep(rows.graph)):
+        yield from missing_privileges
         return
     yield from replication.problems(db)
     _check_visibility(db, privileges.to_count(rows.graph))
-    yield from _as_permitted(index_problems, catalog, rows)
+    yield from _run_if_permitted(index_problems, catalog, rows)
     for guard in rows.graph.guards:
         hold_version(db, guard, "")
-    for check in (_longer_periods, _columns, _ages, _releases, hidden_health, _lock_timeout):
+    for check in (
+        _longer_period_problems,
+        _column_problems,
+        _age_problems,
+        _release_problems,
+        hidden_health,
+        _lock_timeout_problems,
+    ):
         yield from check(db, policy)
     hold_problems = try_hold(db, rows, policy)
     yield from hold_problems
-    if not any(stops for stops, _, _ in hold_problems):  # otherwise the same statements would fail again
+    if not any(is_fatal for is_fatal, _, _ in hold_problems):  # otherwise the same statements would fail again
         for inspect in (past_hold_times, undeclared_holds, polymorphic_problems, obstacles):
-            yield from _as_permitted(inspect, catalog, rows)
+            yield from _run_if_permitted(inspect, catalog, rows)
 
 
-def _as_permitted(
+def _run_if_permitted(
     inspect: Callable[[SchemaCatalog, Rows], Iterable[Problem]], catalog: SchemaCatalog, rows: Rows
 ) -> list[Problem]:
     """Run a check that follows foreign keys, which may lead into a schema that the sweeping role has no access to."""
@@ -105,16 +112,16 @@ def _bypassed_policies(graph: Graph) -> Iterator[Problem]:
     """Report children that are deleted without the archive or the jobs of their own table's policy."""
     policy = graph.policy
     children = {last_name(node.table) for node in graph.nodes[1:]}
-    own_jobs = {(job.handler, last_name(job.table or policy.table)) for job in policy.after_delete}
+    policy_jobs = {(job.handler, last_name(job.table or policy.table)) for job in policy.after_delete}
     for peer in policy.peers:
         if last_name(peer.table) in children:
-            deleted = f"rows of {peer.table} that are deleted with {policy.table}"
+            subject = f"rows of {peer.table} that are deleted with {policy.table}"
             for job in peer.after_delete:
-                if job.table is None and (job.handler, last_name(peer.table)) not in own_jobs:
+                if job.table is None and (job.handler, last_name(peer.table)) not in policy_jobs:
                     hint = f'add the job to the after_delete of {policy.name}, with table = "{peer.table}"'
-                    yield False, f"{deleted} get no {job.handler} job", hint
+                    yield False, f"{subject} get no {job.handler} job", hint
             if peer.archive_us is not None and policy.archive_us is None:
-                yield False, f"{deleted} are not archived", f"add archive to {policy.name}"
+                yield False, f"{subject} are not archived", f"add archive to {policy.name}"
 
 
 def _check_visibility(db: Connection, needs: Iterable[privileges.RequiredPrivilege]) -> None:
@@ -122,42 +129,42 @@ def _check_visibility(db: Connection, needs: Iterable[privileges.RequiredPrivile
         check_row_security(db, table)
 
 
-def _key(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
+def _key_problems(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
     """Report a key that does not identify one row."""
-    db, swept = catalog.db, graph.policy.table
-    if graph.is_postgres and (heir := db.scalar(statement("heirs"), {"name": quoted(swept)})):
+    db, swept_table = catalog.db, graph.policy.table
+    if graph.is_postgres and (child_table := db.scalar(statement("heirs"), {"name": quoted(swept_table)})):
         yield (
             True,
-            f"rows of {heir}, which inherits from {swept}, would be deleted too",
+            f"rows of {child_table}, which inherits from {swept_table}, would be deleted too",
             "sweep each inheriting table with its own policy",
         )
     if not graph.unique:
         hint = "set key to the columns of a unique index; on a partitioned table, it includes the partition columns"
-        yield True, f"{swept}.{', '.join(graph.key)} is not unique", hint
+        yield True, f"{swept_table}.{', '.join(graph.key)} is not unique", hint
     policy = graph.policy
-    for name in sorted(set(graph.key) - catalog.required(swept) - {policy.tenant, policy.age}):
-        column = graph.table(swept).c[name]
+    for name in sorted(set(graph.key) - catalog.required(swept_table) - {policy.tenant, policy.age}):
+        column = graph.table(swept_table).c[name]
         # SQLite allows NULL in a primary key, but applications do not store it there.
-        if name not in catalog.primary_key(swept) or db.scalar(sa.select(sa.exists().where(column.is_(None)))):
+        if name not in catalog.primary_key(swept_table) or db.scalar(sa.select(sa.exists().where(column.is_(None)))):
             hint = f"set key to a unique key whose columns are NOT NULL, or make {name} NOT NULL"
-            yield True, f"{swept}.{name} is in the key but can be NULL, and such rows could not be removed", hint
+            yield True, f"{swept_table}.{name} is in the key but can be NULL, and such rows could not be removed", hint
 
 
-def _references(graph: Graph) -> Iterator[Problem]:
+def _reference_notes(graph: Graph) -> Iterator[Problem]:
     """Describe the effects of foreign keys."""
     for node in graph.nodes:
         if not node.declared:
             yield False, f"rows of {node.table} are deleted with {node.path[-1].parent} by ON DELETE CASCADE", None
-        for one in node.references:
-            name = f"{one.link.table}.{', '.join(one.link.columns)}"
-            yield False, f"a row of {node.table} stays while {name} refers to it", _unblock(one)
+        for reference in node.references:
+            name = f"{reference.link.table}.{', '.join(reference.link.columns)}"
+            yield False, f"a row of {node.table} stays while {name} refers to it", _unblock_hint(reference)
     for inherited in graph.inherited_holds:
         yield False, str(inherited), None
     for link in graph.nullified:
         yield False, f"{link.table}.{', '.join(link.columns)} is reset when its row of {link.parent} is deleted", None
 
 
-def _unblock(reference: Reference) -> str | None:
+def _unblock_hint(reference: Reference) -> str | None:
     """Suggest a schema or policy change that lets a sweep delete rows that another table still refers to."""
     link = reference.link
     if reference.is_hold:
@@ -168,23 +175,23 @@ def _unblock(reference: Reference) -> str | None:
     return f'to delete both, add {{ table = "{link.table}", column = {column} }} to the children of {link.parent}'
 
 
-def _longer_periods(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
+def _longer_period_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     """Report policies that select some of the same table's rows in order to keep them for longer."""
     for peer in policy.peers if policy.deletes else ():
         if peer.where is None or not peer.deletes or peer.keep_us <= policy.keep_us or peer.database != policy.database:
             continue
         if peer.where not in (policy.where or "") and SchemaCatalog(db).overlap(peer.table, policy.table):
-            certain = policy.where is None and policy.divide is None and peer.age == policy.age
+            is_certain = policy.where is None and policy.divide is None and peer.age == policy.age
             where = (f"({policy.where}) AND " if policy.where else "") + f"({peer.where}) IS NOT TRUE"
-            what = f"{policy.name} {'would' if certain else 'may'} delete rows that {peer.name} keeps for longer"
+            message = f"{policy.name} {'would' if is_certain else 'may'} delete rows that {peer.name} keeps for longer"
             yield (
-                certain,
-                what,
+                is_certain,
+                message,
                 f"to exclude them from {policy.name}, set where = {json.dumps(where, ensure_ascii=False)}",
             )
 
 
-def _columns(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
+def _column_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     age = types_of(db, policy.table).get(policy.age)  # None for an expression
     if db.dialect.name == "postgresql" and isinstance(age, sa.DateTime) and not age.timezone:
         yield False, f"{policy.table}.{policy.age} has no time zone: it is read as UTC", None
@@ -194,14 +201,14 @@ def _columns(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
             yield False, f"rows without {policy.table}.{column['name']} never expire", None
 
 
-def _releases(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
+def _release_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     """Report values in the legal hold table's ``released`` column that cannot be parsed or have no time zone."""
     holds = policy.holds
     if holds is None or holds.released is None:
         return
-    name, kind = f"{holds.table}.{holds.released}", types_of(db, holds.table)[holds.released]
+    name, column_type = f"{holds.table}.{holds.released}", types_of(db, holds.table)[holds.released]
     if db.dialect.name == "postgresql":
-        if isinstance(kind, sa.DateTime) and not kind.timezone:
+        if isinstance(column_type, sa.DateTime) and not column_type.timezone:
             yield False, f"{name} has no time zone: it is read as UTC", None
         return
     released = table_of(holds.table, {holds.released: NullType()}).c[holds.released]
@@ -209,7 +216,7 @@ def _releases(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
         yield False, f"some holds never end: their {name} cannot be read", "store times in ISO 8601 format"
 
 
-def _ages(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
+def _age_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     """Report times in the wrong format or unit, with which no row or every row would expire."""
     rows = table_of(policy.table, dict.fromkeys(types_of(db, policy.table), NullType()))
     key = rows.c[policy.key_columns[-1]]
@@ -218,49 +225,57 @@ def _ages(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     newest = sa.select(age.label("age")).select_from(rows).where(has_time).order_by(key.desc()).limit(SAMPLE).subquery()
     name, unit = f"{policy.table}.{policy.age}", policy.unit
     if db.dialect.name == "sqlite":  # SQLite columns accept any value
-        kind = sa.func.typeof(newest.c.age)
-        fits = kind.in_(("integer", "real")) if unit else and_(kind == "text", moment(newest.c.age).is_not(None))
-        count, read = db.execute(sa.select(sa.func.count(), sa.func.count().filter(fits))).one()
-        if read < count:
+        value_type = sa.func.typeof(newest.c.age)
+        is_readable = (
+            value_type.in_(("integer", "real"))
+            if unit
+            else and_(value_type == "text", moment(newest.c.age).is_not(None))
+        )
+        count, readable_count = db.execute(sa.select(sa.func.count(), sa.func.count().filter(is_readable))).one()
+        if readable_count < count:
             hint = (
                 "remove unit, which applies only to numbers"
                 if unit
                 else 'store ISO 8601 text, or set unit = "s", "ms" or "us"'
             )
-            yield not read, f"{'some' if read else 'all'} rows never expire: their {name} cannot be read", hint
+            yield (
+                not readable_count,
+                f"{'some' if readable_count else 'all'} rows never expire: their {name} cannot be read",
+                hint,
+            )
             return
     if unit:
-        last = db.scalar(sa.select(sa.func.max(newest.c.age)))
-        if last is not None and not 365 * DAY < last * UNITS[unit] < 200 * 365 * DAY:
-            when = "before 1971" if last * UNITS[unit] <= 365 * DAY else "after 2160"
+        latest_age = db.scalar(sa.select(sa.func.max(newest.c.age)))
+        if latest_age is not None and not 365 * DAY < latest_age * UNITS[unit] < 200 * 365 * DAY:
+            era = "before 1971" if latest_age * UNITS[unit] <= 365 * DAY else "after 2160"
             yield (
                 True,
-                f"the newest {name} is from {when}, when read with unit {unit}",
+                f"the newest {name} is from {era}, when read with unit {unit}",
                 f"set unit to the one that the column uses: {', '.join(UNITS)}",
             )
 
 
 def hidden_health(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     """Report statistics that the role cannot see. PostgreSQL hides them without raising an error."""
-    watched = policy.health.replica_lag_us or policy.health.vacuum
-    may_see = sa.select(sa.func.pg_has_role("pg_read_all_stats", "USAGE"), sa.func.current_user())
-    if watched and db.dialect.name == "postgresql":
-        sees, role = db.execute(may_see).one()
-        if not sees:
+    needs_stats = policy.health.replica_lag_us or policy.health.vacuum
+    access_query = sa.select(sa.func.pg_has_role("pg_read_all_stats", "USAGE"), sa.func.current_user())
+    if needs_stats and db.dialect.name == "postgresql":
+        has_access, role = db.execute(access_query).one()
+        if not has_access:
             hint = f"GRANT pg_read_all_stats TO {role}"
             yield True, "health cannot be checked: standbys and vacuums are hidden from this role", hint
 
 
-def _lock_timeout(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
+def _lock_timeout_problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     """Report a lock timeout so long that deadlock detection could abort the application's transaction."""
     if db.dialect.name == "postgresql":
-        longest = db.execute(statement("deadlock_timeout")).scalar_one()
-        if policy.lock_timeout >= longest:
-            what = f"lock_timeout is not below the server's deadlock_timeout, {longest} ms"
+        deadlock_timeout_ms = db.execute(statement("deadlock_timeout")).scalar_one()
+        if policy.lock_timeout >= deadlock_timeout_ms:
+            message = f"lock_timeout is not below the server's deadlock_timeout, {deadlock_timeout_ms} ms"
             yield (
                 True,
-                f"{what}: your transactions might fail in place of a batch",
-                f'lock_timeout = "{longest // 2}ms"',
+                f"{message}: your transactions might fail in place of a batch",
+                f'lock_timeout = "{deadlock_timeout_ms // 2}ms"',
             )
 
 

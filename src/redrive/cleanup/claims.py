@@ -17,12 +17,12 @@ CLAIM_US: Final = MINUTE
 
 def next_due(db: Connection, table: Table, policies: Collection[str], *where: Any) -> sa.Select[Any]:
     """Select the ID of the policies' archive or outbox entry that has been due for longest."""
-    due = sa.select(table.c.id).where(table.c.policy.in_(policies), table.c.due_at <= own_time(db), *where)
-    return due.order_by(table.c.due_at).limit(1)
+    query = sa.select(table.c.id).where(table.c.policy.in_(policies), table.c.due_at <= own_time(db), *where)
+    return query.order_by(table.c.due_at).limit(1)
 
 
 def claim(db: Connection, table: Table, policies: Collection[str], *where: Any) -> Any:
     """Return the next due archive or outbox entry, or None. It is hidden from other workers for :data:`CLAIM_US`."""
-    entry = db.scalar(next_due(db, table, policies, *where).with_for_update(skip_locked=True))
-    postponed = sa.update(table).where(table.c.id == entry).values(due_at=own_time(db) + CLAIM_US)
-    return None if entry is None else db.execute(postponed.returning(table)).one()
+    entry_id = db.scalar(next_due(db, table, policies, *where).with_for_update(skip_locked=True))
+    postpone = sa.update(table).where(table.c.id == entry_id).values(due_at=own_time(db) + CLAIM_US)
+    return None if entry_id is None else db.execute(postpone.returning(table)).one()

@@ -85,15 +85,17 @@ def not_here(ledger: Ledger, context: Context, error: Retry, why: str) -> Retry:
     _log.warning("%s: %s; leaving the delivery to another worker", context.delivery_id, why)
     now = ledger.estimate()
     attempts = ledger.read_sync(lambda tx: timeline.attempts(tx, timeline.find(tx, context.delivery_id)))
-    began = next((one.started_at for one in attempts if one.generation == context.generation), now)
-    wait_us = left_to_others(began, now)
+    first_started_at = next(
+        (attempt.started_at for attempt in attempts if attempt.generation == context.generation), now
+    )
+    wait_us = left_to_others(first_started_at, now)
     return error if wait_us is None else Postponed(timedelta(microseconds=wait_us), alone=True)
 
 
 def next_size(size: int, took_s: float, most: int) -> int:
     """Return the size of the next batch, after ``size`` rows took ``took_s``."""
-    affordable = int(size * SLOW_S / max(took_s, 0.001))
-    return max(1, min(resized(size, took_s, BATCH_S, LEAST, most), 2 * size, affordable))
+    max_size_in_time = int(size * SLOW_S / max(took_s, 0.001))
+    return max(1, min(resized(size, took_s, BATCH_S, LEAST, most), 2 * size, max_size_in_time))
 
 
 def _largest_size(policy: RetentionPolicy) -> int:
@@ -110,8 +112,8 @@ class Cleaner:
         self._targets = targets
         self._ledger = ledger
         self._sizes: dict[str, int] = {}
-        self._narrowed: dict[str, tuple[str, str]] = {}
-        self._look_at: dict[str, float] = {}
+        self._narrowed_versions: dict[str, tuple[str, str]] = {}
+        self._next_health_check_at: dict[str, float] = {}
 
     def clean(self, context: Context, job: Mapping[str, Any]) -> None:
         """Process one partition to completion. Blocks."""
@@ -120,13 +122,13 @@ class Cleaner:
             raise not_here(self._ledger(), context, UnknownPolicy(), f"this worker has no policy {job['policy']}")
         target, is_transient = self._targets.of(policy), False
         try:
-            result = self._clean(context, target, policy, job["sweep"])
+            result = self._clean_partition(context, target, policy, job["sweep"])
         except ConfigError as exc:
             problem = exc.message
         except Undone:
-            done = "changed" if policy.anonymise else "deleted"
+            verb = "changed" if policy.anonymise else "deleted"
             problem = (
-                f"rows of {policy.table} are intact after being {done}; check for a trigger that reverts the change"
+                f"rows of {policy.table} are intact after being {verb}; check for a trigger that reverts the change"
             )
         except sa.exc.DBAPIError as exc:
             problem, is_transient = error_summary(exc), in_the_way(exc) or exc.connection_invalidated
@@ -135,28 +137,32 @@ class Cleaner:
                 raise NoOp(result)
             return
         _log.warning("%s: %s", context.delivery_id, problem)
-        self._note(target, context, problem, failing=not is_transient)
+        self._record_problem(target, context, problem, failing=not is_transient)
         raise Hindered
 
-    def _clean(self, context: Context, target: SweptDatabase, policy: RetentionPolicy, sweep: str) -> PartitionResult:
-        self._narrow(target, policy, sweep)
-        whole, chosen, deleted = False, 0, 0  # for the current pass; whole: it began at the first row
+    def _clean_partition(
+        self, context: Context, target: SweptDatabase, policy: RetentionPolicy, sweep: str
+    ) -> PartitionResult:
+        self._narrow_cutoff(target, policy, sweep)
+        is_full_pass, selected, deleted = False, 0, 0  # for the current pass; whole: it began at the first row
 
-        def pending(limit: int) -> int:
+        def count_pending_rows(limit: int) -> int:
             rows = target.rows(policy)
             with target.reading(statement_ms=policy.statement_timeout) as db:
                 return count_pending(db, rows, context.delivery_id, limit)
 
-        bisection, allowance = Bisection(), Allowance(self._ledger(), policy, pending)
+        bisection, allowance = Bisection(), Allowance(self._ledger(), policy, count_pending_rows)
         while True:
             if not context.holds_lease():
                 _log.warning(
                     "%s: stopping because the lease may have expired; the next attempt will resume", context.delivery_id
                 )
                 raise Retry
-            self._look(context, target, policy)
-            began = time.monotonic()
-            batch = self._batch_or_skip(context, target, policy, sweep, bisection, allowance.limit(self._size(policy)))
+            self._check_health(context, target, policy)
+            started_s = time.monotonic()
+            batch = self._run_batch_or_skip(
+                context, target, policy, sweep, bisection, allowance.limit(self._batch_size(policy))
+            )
             allowance.spend(batch.chosen)
             if batch.result is not None:
                 return batch.result
@@ -165,61 +171,61 @@ class Cleaner:
             if batch.wait_us:
                 _log.warning("%s: %s", context.delivery_id, DIFFERS)
                 raise Postponed(timedelta(microseconds=batch.wait_us), alone=True)
-            chosen, deleted = chosen + batch.chosen, deleted + batch.deleted
+            selected, deleted = selected + batch.chosen, deleted + batch.deleted
             if batch.again:
-                if whole and chosen and not deleted:
+                if is_full_pass and selected and not deleted:
                     raise Undone
-                whole, chosen, deleted = True, 0, 0
-            time.sleep(REST * (time.monotonic() - began))
+                is_full_pass, selected, deleted = True, 0, 0
+            time.sleep(REST * (time.monotonic() - started_s))
 
-    def _narrow(self, target: SweptDatabase, policy: RetentionPolicy, sweep: str) -> None:
+    def _narrow_cutoff(self, target: SweptDatabase, policy: RetentionPolicy, sweep: str) -> None:
         """Move the sweep's cutoff back if the retention period has been lengthened.
 
         The stored cutoff also binds workers that still have the old policy. Runs once per sweep and policy version.
         """
-        done = (sweep, policy.version)
-        if self._narrowed.get(policy.name) == done:
+        sweep_version = (sweep, policy.version)
+        if self._narrowed_versions.get(policy.name) == sweep_version:
             return
-        lower = SWEEP.c.due_at - policy.keep_us
-        narrowed = SWEEP.c.sweep == sweep, SWEEP.c.cutoff_at > lower
+        new_cutoff = SWEEP.c.due_at - policy.keep_us
+        needs_narrowing = SWEEP.c.sweep == sweep, SWEEP.c.cutoff_at > new_cutoff
         with target.reading() as db:
-            longer = db.execute(sa.select(SWEEP.c.sweep).where(*narrowed)).first()
-        if longer is not None:
+            outdated_sweep = db.execute(sa.select(SWEEP.c.sweep).where(*needs_narrowing)).first()
+        if outdated_sweep is not None:
             with target.writing(lock_ms=PATIENT_MS) as db:
                 stop_batches(db, sweep)
-                db.execute(sa.update(SWEEP).where(*narrowed).values(cutoff_at=lower))
-        self._narrowed[policy.name] = done
+                db.execute(sa.update(SWEEP).where(*needs_narrowing).values(cutoff_at=new_cutoff))
+        self._narrowed_versions[policy.name] = sweep_version
 
-    def _look(self, context: Context, target: SweptDatabase, policy: RetentionPolicy) -> None:
+    def _check_health(self, context: Context, target: SweptDatabase, policy: RetentionPolicy) -> None:
         """Postpone the policy's partitions if a health check fails."""
-        if policy.health == Health() or time.monotonic() < self._look_at.get(policy.name, 0):
+        if policy.health == Health() or time.monotonic() < self._next_health_check_at.get(policy.name, 0):
             return
         with target.reading() as db:
-            found = worry(db, policy)
-        if found is not None:
-            _log.warning("cleanup policy %s is postponed: %s", policy.name, found)
-            self._note(target, context, found)
+            problem = worry(db, policy)
+        if problem is not None:
+            _log.warning("cleanup policy %s is postponed: %s", policy.name, problem)
+            self._record_problem(target, context, problem)
             raise Postponed(WAIT)
-        self._look_at[policy.name] = time.monotonic() + LOOK_S
+        self._next_health_check_at[policy.name] = time.monotonic() + LOOK_S
 
-    def _size(self, policy: RetentionPolicy) -> int:
+    def _batch_size(self, policy: RetentionPolicy) -> int:
         """Return the size of the next batch."""
-        first = min(FIRST if policy.function is None else FIRST_FUNCTION, _largest_size(policy))
-        return min(self._sizes.get(policy.name, first), policy.batch)
+        initial_size = min(FIRST if policy.function is None else FIRST_FUNCTION, _largest_size(policy))
+        return min(self._sizes.get(policy.name, initial_size), policy.batch)
 
-    def _batch_or_skip(
+    def _run_batch_or_skip(
         self,
         context: Context,
         target: SweptDatabase,
         policy: RetentionPolicy,
         sweep: str,
         bisection: Bisection,
-        most: int,
+        max_size: int,
     ) -> BatchResult:
-        """Run one batch of up to ``most`` rows. If it is rejected, shrink the next one, or skip its only row."""
-        size, cause = bisection.limit(most), None
+        """Run one batch of up to ``max_size`` rows. If it is rejected, shrink the next one, or skip its only row."""
+        size, cause = bisection.limit(max_size), None
         try:
-            batch = self._batch(context, target, policy, sweep, size)
+            batch = self._run_batch(context, target, policy, sweep, size)
         except sa.exc.DBAPIError as exc:
             if (rejection := rejection_in(exc)) is None:
                 raise
@@ -230,54 +236,56 @@ class Cleaner:
             with target.reading() as db:
                 cause = cause_of(db, rows, rejection)
         if cause is not None:  # outside the except clause, so that no later traceback includes the error's row data
-            batch = self._batch(context, target, policy, sweep, 1, skip=cause)
+            batch = self._run_batch(context, target, policy, sweep, 1, skip=cause)
         bisection.committed(batch.chosen or size, skipped=cause is not None)
         return batch
 
-    def _batch(
+    def _run_batch(
         self,
         context: Context,
         target: SweptDatabase,
         policy: RetentionPolicy,
         sweep: str,
-        most: int,
+        max_size: int,
         skip: str | None = None,
     ) -> BatchResult:
-        """Run one batch of up to ``most`` rows, retrying at half the size after a lock conflict or timeout."""
+        """Run one batch of up to ``max_size`` rows, retrying at half the size after a lock conflict or timeout."""
         rows, clock = target.rows(policy), self._ledger().estimate
-        for tries in range(1, IN_THE_WAY + 1):
-            usual = self._size(policy)
-            size = min(usual, most)
+        for attempt in range(1, IN_THE_WAY + 1):
+            usual_size = self._batch_size(policy)
+            size = min(usual_size, max_size)
             try:
                 with target.writing(lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout) as db:
-                    began = time.monotonic()
+                    started_s = time.monotonic()
                     batch = take(db, rows, policy, context.delivery_id, context.fence, size, clock, skip=skip)
-                    took = time.monotonic() - began
+                    elapsed_s = time.monotonic() - started_s
             except NoPartition:
-                raise self._unknown(context, target, sweep) from None
+                raise self._missing_partition_error(context, target, sweep) from None
             except NotDone:
                 problem = "the policy's function did not remove all the rows that it was given"
-                self._note(target, context, problem)
+                self._record_problem(target, context, problem)
                 raise Refused(Category.POLICY, problem) from None
             except sa.exc.DBAPIError as exc:
-                if rejection_in(exc) or not in_the_way(exc) or tries == IN_THE_WAY:
+                if rejection_in(exc) or not in_the_way(exc) or attempt == IN_THE_WAY:
                     raise
                 self._sizes[policy.name] = max(1, size // 2)
-                time.sleep(0.1 * tries)
+                time.sleep(0.1 * attempt)
             else:
-                if batch.chosen == usual or (batch.chosen and took > SLOW_S):  # a quick partial batch says little
-                    self._sizes[policy.name] = next_size(batch.chosen, took, _largest_size(policy))
+                if batch.chosen == usual_size or (
+                    batch.chosen and elapsed_s > SLOW_S
+                ):  # a quick partial batch says little
+                    self._sizes[policy.name] = next_size(batch.chosen, elapsed_s, _largest_size(policy))
                 return batch
         raise AssertionError("the last try raises")
 
-    def _unknown(self, context: Context, target: SweptDatabase, sweep: str) -> NoOp | Retry:
+    def _missing_partition_error(self, context: Context, target: SweptDatabase, sweep: str) -> NoOp | Retry:
         """Return the exception for a delivery that has no partition."""
         with target.reading() as db:
             if db.execute(sa.select(SWEEP.c.sweep).where(SWEEP.c.sweep == sweep)).first() is None:
                 return not_here(self._ledger(), context, UnknownSweep(), f"sweep {sweep} is not in the swept database")
         return NoOp("the sweep was cancelled and resumed, and another delivery has this partition")
 
-    def _note(self, target: SweptDatabase, context: Context, problem: str, *, failing: bool = False) -> None:
+    def _record_problem(self, target: SweptDatabase, context: Context, problem: str, *, failing: bool = False) -> None:
         """Record the partition's problem for the sweep report, ignoring database errors."""
         with contextlib.suppress(sa.exc.DBAPIError), target.writing() as db:
             note_problem(db, context.delivery_id, problem, failing=failing)

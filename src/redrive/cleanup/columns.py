@@ -19,7 +19,7 @@ from redrive.errors import ConfigError
 Types = dict[str, TypeEngine[Any]]
 TEXT: Final = sa.Text()
 NUMBERS: Final = (sa.Integer, sa.BigInteger, sa.SmallInteger)
-_DAY: Final = "-".join(("[0-9]" * 4, "[0-9]" * 2, "[0-9]" * 2)) + "*"
+_DATE_GLOB: Final = "-".join(("[0-9]" * 4, "[0-9]" * 2, "[0-9]" * 2)) + "*"
 
 
 def split_name(name: str) -> tuple[str | None, str]:
@@ -36,34 +36,39 @@ def quoted(name: str) -> str:
 def types_of(db: Connection, name: str) -> Types:
     """Return a table's column types. Raises :class:`ConfigError` if the table does not exist."""
     schema, table = split_name(name)
-    found = sa.inspect(db)
+    inspector = sa.inspect(db)
     if db.dialect.name == "sqlite":  # SQLite ignores case, but parts of SQLAlchemy's reflection do not
-        spelled = next((one for one in found.get_table_names(schema) if one.lower() == table.lower()), table)
-        if spelled != table:
-            raise ConfigError(f"there is no table {name}", param="cleanup", hint=f"it is spelled {spelled}")
+        actual_name = next(
+            (table_name for table_name in inspector.get_table_names(schema) if table_name.lower() == table.lower()),
+            table,
+        )
+        if actual_name != table:
+            raise ConfigError(f"there is no table {name}", param="cleanup", hint=f"it is spelled {actual_name}")
     try:
-        return {column["name"]: _base_type(column["type"]) for column in found.get_columns(table, schema)}
+        return {column["name"]: _base_type(column["type"]) for column in inspector.get_columns(table, schema)}
     except sa.exc.NoSuchTableError:
         raise ConfigError(f"there is no table {name}", param="cleanup") from None
 
 
-def _base_type(kind: TypeEngine[Any]) -> TypeEngine[Any]:
-    return _base_type(kind.data_type) if isinstance(kind, DOMAIN) else kind
+def _base_type(column_type: TypeEngine[Any]) -> TypeEngine[Any]:
+    return _base_type(column_type.data_type) if isinstance(column_type, DOMAIN) else column_type
 
 
 def has_columns(db: Connection, name: str, wanted: set[str]) -> bool:
     """Return whether a table exists with these columns, ignoring their case."""
     schema, table = split_name(name)
-    found = sa.inspect(db)
-    if not found.has_table(table, schema):
+    inspector = sa.inspect(db)
+    if not inspector.has_table(table, schema):
         return False
-    return {one.lower() for one in wanted} <= {one["name"].lower() for one in found.get_columns(table, schema)}
+    return {column_name.lower() for column_name in wanted} <= {
+        column["name"].lower() for column in inspector.get_columns(table, schema)
+    }
 
 
 def table_of(name: str, types: Types) -> sa.TableClause:
     """Build a table clause with quoted names."""
     schema, table = split_name(name)
-    columns = [sa.column(quoted_name(column, True), kind) for column, kind in types.items()]
+    columns = [sa.column(quoted_name(column, True), column_type) for column, column_type in types.items()]
     return sa.table(quoted_name(table, True), *columns, schema=quoted_name(schema, True) if schema else None)
 
 
@@ -94,7 +99,7 @@ def moment(column: ColumnElement[Any]) -> ColumnElement[Any]:
 
     Unchecked, SQLite would read ``2026`` as a Julian day and ``12:00`` as a time in the year 2000.
     """
-    return sa.func.julianday(sa.case((column.op("GLOB")(_DAY), column)))
+    return sa.func.julianday(sa.case((column.op("GLOB")(_DATE_GLOB), column)))
 
 
 def comparable(one: TypeEngine[Any], other: TypeEngine[Any]) -> bool:
@@ -124,8 +129,8 @@ def expression(sql: str, kind: TypeEngine[Any] | None = None) -> ColumnElement[A
 
 def scoped(sql: str, row: sa.FromClause, table: str, kind: TypeEngine[Any] | None = None) -> ColumnElement[Any]:
     """Evaluate raw SQL on an enclosing query's row of ``table``, which may have an alias or be part of a join."""
-    own = sa.select(*row.c).correlate(row).subquery(quoted_name(split_name(table)[1], True))
-    return sa.select(expression(sql, kind)).select_from(own).scalar_subquery()
+    aliased_row = sa.select(*row.c).correlate(row).subquery(quoted_name(split_name(table)[1], True))
+    return sa.select(expression(sql, kind)).select_from(aliased_row).scalar_subquery()
 
 
 def on_row(sql: str | None, row: sa.FromClause, kind: TypeEngine[Any] | None = None) -> ColumnElement[Any]:

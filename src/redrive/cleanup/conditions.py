@@ -45,11 +45,11 @@ class Conditions:
         self.blocked: list[tuple[str, Test]] = []
         """The other tests, each with the table that blocks the row."""
         for node in graph.affected_nodes:
-            self._add(node)
+            self._add_node_tests(node)
         self.free = and_(sa.true(), *(~test for test in self.held), *(~test for _, test in self.blocked))
         """True if the row is neither held nor blocked."""
 
-    def _add(self, node: Node) -> None:
+    def _add_node_tests(self, node: Node) -> None:
         rows = self._graph.table(node.table) if node.path else self.table
         # The same table, or its namesake in another schema, would hide the swept table from subqueries.
         hides_root = node.path and last_name(node.table) == last_name(self._graph.root.table)
@@ -67,9 +67,9 @@ class Conditions:
                 self.held.append(any_owner(self._graph, tables[-1], owner.path, is_held, tables[1:], joins))
                 self.by_source.append((owner, protection, self.held[-1]))
         if node.retentions:
-            self.blocked.append((node.table, self._any_descendant(node, row, self._retained(node, row))))
+            self.blocked.append((node.table, self._any_descendant(node, row, self._is_retained(node, row))))
         for reference in node.references:
-            test = self._any_descendant(node, row, self._referenced(reference, row))
+            test = self._any_descendant(node, row, self._is_referenced(reference, row))
             if reference.is_hold:
                 self.held.append(test)
             else:
@@ -79,15 +79,15 @@ class Conditions:
         """Return the conditions under which one source holds a row. Any one is sufficient."""
         if protection.same_tenant is None:
             return holds.held(self._graph, node, protection, row, self.tenant_of(row, protection.tenant, fold=True))
-        own = self.tenant_of(row, protection.tenant or TenantPath((), protection.same_tenant), fold=True)
+        row_tenant = self.tenant_of(row, protection.tenant or TenantPath((), protection.same_tenant), fold=True)
         tenant = folded(self.tenant)
-        return [*holds.held(self._graph, node, protection, row, tenant), own.is_distinct_from(tenant)]
+        return [*holds.held(self._graph, node, protection, row, tenant), row_tenant.is_distinct_from(tenant)]
 
     def is_held(self, owner: Owner, protection: Protection, row: FromClause) -> Test:
         """Test whether one source holds an owner's row."""
         return or_(*self._held(owner, protection, row))
 
-    def _retained(self, node: Node, row: FromClause) -> Test:
+    def _is_retained(self, node: Node, row: FromClause) -> Test:
         """Build the SQL condition that a child row must be kept under its own table's retention policies.
 
         It is true if such a policy selects the row, and the row has an age at which it has not expired.
@@ -95,30 +95,30 @@ class Conditions:
         tests = []
         for retention in node.retentions:
             policy, age = retention.policy, self._graph.age(retention.policy, node.table, row)
-            cutoff = self.cutoff(policy.periods, self.tenant_of(row, retention.tenant), AS_OF - _big(policy.keep_us))
+            cutoff = self.cutoff(policy.periods, self.tenant_of(row, retention.tenant), AS_OF - _bigint(policy.keep_us))
             removable = or_(is_missing(age, policy.unit), before(age, policy.unit, cutoff))
             tests.append(and_(func.coalesce(on_row(policy.where, row), sa.false()), unless(removable)))
         return or_(*tests)
 
-    def _referenced(self, reference: Reference, row: FromClause) -> Test:
+    def _is_referenced(self, reference: Reference, row: FromClause) -> Test:
         """Build the SQL condition that ``row`` is referenced by another row that would not be deleted along with it."""
         table = self._graph.table(reference.link.table)
         wheres = {node: node.path[-1].where for node in reference.unless if node.path and node.path[-1].where}
         labels = {
             node: condition(where).label(f"{number}matches") for number, (node, where) in enumerate(wheres.items())
         }
-        other = sa.select(table, *labels.values()).subquery() if labels else table.alias()
-        stays = []
+        referrer = sa.select(table, *labels.values()).subquery() if labels else table.alias()
+        survival_tests = []
         for node in reference.unless:
-            matches = other.c[labels[node].name] if node in labels else sa.true()
-            stays.append(unless(and_(matches, self._descends_from_root(node, other))))
-        return any_row(other, joined(reference.link, other, row), *stays)
+            matches = referrer.c[labels[node].name] if node in labels else sa.true()
+            survival_tests.append(unless(and_(matches, self._descends_from_root(node, referrer))))
+        return any_row(referrer, joined(reference.link, referrer, row), *survival_tests)
 
     def unflagged(self, node: Node, row: FromClause) -> Iterator[Test]:
         """Yield the tests that a row is not held by its own columns."""
-        for one in node.protections:
-            if isinstance(one.holds, RowHold):
-                yield ~holds.flagged(one.holds, row, one.unit)
+        for protection in node.protections:
+            if isinstance(protection.holds, RowHold):
+                yield ~holds.flagged(protection.holds, row, protection.unit)
 
     # Paths from the root to a node
 
@@ -142,8 +142,8 @@ class Conditions:
         """
         if not node.path:
             return test
-        *upper, link = node.path
-        tables, joins = self._descend(self.table, upper)
+        *upper_links, link = node.path
+        tables, joins = self._descend(self.table, upper_links)
         return self._below_root(
             tables, *joins, any_row(row, joined(link, row, tables[-1]), on_row(link.where, row), test)
         )
@@ -159,9 +159,9 @@ class Conditions:
 
         The ``where`` option of ``node`` itself is not applied.
         """
-        *upper, link = node.path
-        top = sa.select(*(self.table.c[name] for name in node.path[0].referred)).where(roots).correlate(None)
-        tables, joins = self._descend(top.subquery(), upper)
+        *upper_links, link = node.path
+        root_rows = sa.select(*(self.table.c[name] for name in node.path[0].referred)).where(roots).correlate(None)
+        tables, joins = self._descend(root_rows.subquery(), upper_links)
         return among(paired(link, row, tables[-1]), *joins)
 
     # Tenants
@@ -196,9 +196,9 @@ class Conditions:
         tables, joins = self._ascend(self.table, path)
         link = path.links[0]
         parents = sa.select(*(tables[0].c[name] for name in link.referred)).correlate_except(*tables)
-        own = sa.tuple_(*(self.table.c[name] for name in link.columns))
+        foreign_key = sa.tuple_(*(self.table.c[name] for name in link.columns))
         parents = parents.where(*joins[1:], tables[-1].c[path.column] == tenant)
-        return own.in_(fenced(parents) if joins[1:] else parents)
+        return foreign_key.in_(fenced(parents) if joins[1:] else parents)
 
     def cutoff(
         self, periods: Tenants | None, tenant: ColumnElement[Any], default: ColumnElement[int]
@@ -213,18 +213,20 @@ class Conditions:
         name, period = tenants.c[periods.column], tenants.c[periods.keep]
         text = sa.cast(period, TEXT)
         is_number = text.regexp_match(r"^[0-9]{1,12}(\.[0-9]{1,20})?$")
-        length = sa.cast(sa.case((is_number, text)), sa.Double[float]()) * _big(PERIOD_UNITS[periods.unit])
-        usable = length.between(_big(SHORTEST), AS_OF)
+        period_us = sa.cast(sa.case((is_number, text)), sa.Double[float]()) * _bigint(PERIOD_UNITS[periods.unit])
+        is_usable = period_us.between(_bigint(SHORTEST), AS_OF)
         cutoff = sa.case(
-            (period.is_(None), default), (usable, AS_OF - sa.cast(func.round(length), sa.BigInteger())), else_=0
+            (period.is_(None), default), (is_usable, AS_OF - sa.cast(func.round(period_us), sa.BigInteger())), else_=0
         )
         earliest = sa.select(func.min(cutoff)).select_from(tenants).correlate_except(tenants)
         # The exact comparison uses the index. The second one runs only if the first finds no row.
         matches = (equal(name, tenant), folded(name) == folded(tenant))
         return func.coalesce(
-            *(earliest.where(one).scalar_subquery() for one in matches), default, type_=sa.BigInteger()
+            *(earliest.where(tenant_match).scalar_subquery() for tenant_match in matches),
+            default,
+            type_=sa.BigInteger(),
         )
 
 
-def _big(number: int) -> ColumnElement[int]:
+def _bigint(number: int) -> ColumnElement[int]:
     return sa.literal(number, sa.BigInteger())

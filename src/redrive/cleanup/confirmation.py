@@ -31,18 +31,20 @@ def grant(db: Connection, policy: RetentionPolicy, sweep: str) -> None:
     """Let a sweep that awaits an operator's confirmation start. Raises :class:`Conflict` if it was cancelled."""
     stop_batches(db, sweep)
     pending(db, policy, sweep)
-    cleared = dict.fromkeys(("cancelled_at", "cancelled_by", "cancelled_why"))
-    db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep).values(**cleared))
+    cleared_columns = dict.fromkeys(("cancelled_at", "cancelled_by", "cancelled_why"))
+    db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep).values(**cleared_columns))
 
 
 def supersede_earlier(db: Connection, policy: str, sweep: str, due_at: int, now: int) -> None:
     """Cancel the policy's earlier sweeps that await confirmation, because the new ``sweep`` covers their rows."""
     unconfirmed = SWEEP.c.cancelled_at.is_not(None), SWEEP.c.cancelled_by.is_(None)
-    earlier = sa.update(SWEEP).where(SWEEP.c.policy == policy, SWEEP.c.due_at < due_at, *unconfirmed)
-    db.execute(earlier.values(cancelled_at=now, cancelled_by=SUPERSEDED_BY, cancelled_why=f"superseded by {sweep}"))
+    update_earlier = sa.update(SWEEP).where(SWEEP.c.policy == policy, SWEEP.c.due_at < due_at, *unconfirmed)
+    db.execute(
+        update_earlier.values(cancelled_at=now, cancelled_by=SUPERSEDED_BY, cancelled_why=f"superseded by {sweep}")
+    )
 
 
 def request_again(db: Connection, sweep: str, reason: str) -> None:
     """Make a cancelled sweep wait for confirmation."""
-    cancelled = sa.update(SWEEP).where(SWEEP.c.sweep == sweep, SWEEP.c.cancelled_at.is_not(None))
-    db.execute(cancelled.values(cancelled_by=None, cancelled_why=reason))
+    update_cancelled = sa.update(SWEEP).where(SWEEP.c.sweep == sweep, SWEEP.c.cancelled_at.is_not(None))
+    db.execute(update_cancelled.values(cancelled_by=None, cancelled_why=reason))

@@ -19,7 +19,7 @@ from redrive.ledger.times import iso
 CHUNK: Final = 1000
 """Tenants looked up per statement."""
 MAX_KEY: Final = 64
-_KNOWN: Final = frozenset({"key", "tenant", "since", "until"})
+_PARTITION_KEYS: Final = frozenset({"key", "tenant", "since", "until"})
 
 
 def partitions(db: Connection, rows: Rows, divide: Divide, cutoff_at: int) -> Iterator[dict[str, Any]]:
@@ -27,20 +27,20 @@ def partitions(db: Connection, rows: Rows, divide: Divide, cutoff_at: int) -> It
 
     One with too many rows becomes several: ``2024``, ``2024+2``, ``2024+3``. Raises :class:`InvalidInput`.
     """
-    found = divide(db, datetime.fromisoformat(iso(cutoff_at)))
-    if not isinstance(found, Iterable):
+    raw_partitions = divide(db, datetime.fromisoformat(iso(cutoff_at)))
+    if not isinstance(raw_partitions, Iterable):
         raise InvalidInput("divide must return an iterable", param="divide", hint="yield the partitions")
-    given = map(_bounds, found)
-    while chunk := list(islice(given, CHUNK)):
+    all_bounds = map(_parse_bounds, raw_partitions)
+    while chunk := list(islice(all_bounds, CHUNK)):
         tenants = {str(bounds["tenant"]) for bounds in chunk}
-        asked = db.execute(*rows.named(Scope("", cutoff_at), keys=sorted(tenants))).all()
-        known = {named: (spelled, has_many) for named, spelled, has_many in asked}
-        for yielded in chunk:
-            spelled, has_many = known[str(yielded["tenant"])]
+        tenant_rows = db.execute(*rows.named(Scope("", cutoff_at), keys=sorted(tenants))).all()
+        tenant_info = {tenant: (stored_name, needs_split) for tenant, stored_name, needs_split in tenant_rows}
+        for yielded_bounds in chunk:
+            stored_name, needs_split = tenant_info[str(yielded_bounds["tenant"])]
             # The guard locks the tenant's name as the table spells it.
-            bounds = yielded if spelled is None else {**yielded, "tenant": spelled}
+            bounds = yielded_bounds if stored_name is None else {**yielded_bounds, "tenant": stored_name}
             bounds |= rows.period_bounds(db, bounds["tenant"], cutoff_at)
-            if not has_many:
+            if not needs_split:
                 yield bounds
                 continue
             for number, piece in enumerate(rows.pieces(db, Scope.of(bounds, cutoff_at)), 1):
@@ -48,33 +48,33 @@ def partitions(db: Connection, rows: Rows, divide: Divide, cutoff_at: int) -> It
                 yield {**bounds, "key": key, "after": piece.after, "upto": piece.upto}
 
 
-def _bounds(given: object) -> dict[str, Any]:
+def _parse_bounds(partition: object) -> dict[str, Any]:
     """Validate one yielded partition and convert it to bounds."""
-    if not isinstance(given, Mapping) or not {"key", "tenant"} <= set(given) <= _KNOWN:
+    if not isinstance(partition, Mapping) or not {"key", "tenant"} <= set(partition) <= _PARTITION_KEYS:
         raise InvalidInput(
-            f"divide yielded {_shape(given)}; a partition has a key and a tenant, and may have since and until",
+            f"divide yielded {_describe_shape(partition)}; a partition has a key and a tenant, and may have since and until",
             param="divide",
             hint='for example, yield {"key": "2024", "tenant": "acme"}',
         )
-    tenant = str(given["tenant"]) if isinstance(given["tenant"], UUID) else given["tenant"]
+    tenant = str(partition["tenant"]) if isinstance(partition["tenant"], UUID) else partition["tenant"]
     if isinstance(tenant, bool) or not isinstance(tenant, str | int):
         raise InvalidInput(f"divide yielded a tenant of unsupported type {type(tenant).__name__}", param="divide")
-    key = check_slug(given["key"], "a partition's key", max_length=MAX_KEY)
-    since_at, until_at = (_instant(given.get(name), name) for name in ("since", "until"))
+    key = check_slug(partition["key"], "a partition's key", max_length=MAX_KEY)
+    since_at, until_at = (_parse_time_us(partition.get(name), name) for name in ("since", "until"))
     if since_at is not None and until_at is not None and since_at >= until_at:
         raise InvalidInput(f"divide yielded {key}, whose since is not before its until", param="divide")
     return {"key": key, "tenant": tenant, "since_at": since_at, "until_at": until_at, "after": None, "upto": None}
 
 
-def _instant(value: Any, name: str) -> int | None:
-    found = None if value is None else utc_us(value, f"a partition's {name}")
-    if found is not None and found < 0:
+def _parse_time_us(value: Any, name: str) -> int | None:
+    timestamp_us = None if value is None else utc_us(value, f"a partition's {name}")
+    if timestamp_us is not None and timestamp_us < 0:
         raise InvalidInput(f"a partition's {name} is before 1970", param="divide", hint="omit it for an open range")
-    return found
+    return timestamp_us
 
 
-def _shape(given: object) -> str:
+def _describe_shape(value: object) -> str:
     """Describe a value's structure without revealing its content."""
     return (
-        f"a mapping with {', '.join(sorted(map(str, given)))}" if isinstance(given, Mapping) else type(given).__name__
+        f"a mapping with {', '.join(sorted(map(str, value)))}" if isinstance(value, Mapping) else type(value).__name__
     )

@@ -59,8 +59,8 @@ class Ddl:
                 hint = "add your tables' schema"
                 raise ConfigError("the search_path contains no usable schema", param="database", hint=hint)
             self.separate_schema = schemas.separate
-            usable = schemas.present or schemas.may_create
-            self.schema = schemas.installed or (schemas.separate if usable else schemas.current)
+            can_use_separate = schemas.present or schemas.may_create
+            self.schema = schemas.installed or (schemas.separate if can_use_separate else schemas.current)
 
     def exists(self, table: Table) -> bool:
         """Return whether one of redrive's tables is installed."""
@@ -104,7 +104,7 @@ class Ddl:
                 for column in missing_columns(self._db, [table]):
                     yield compose("add_column", table=self.name(table), column=self.render(CreateColumn(column)))
             elif table in (HOLD_CHANGE, GUARD):
-                yield from self._script(f"create_{table.name.removeprefix('redrive_')}")
+                yield from self._render_script(f"create_{table.name.removeprefix('redrive_')}")
             else:
                 yield self.render(CreateTable(self.qualified(table)))
 
@@ -112,14 +112,18 @@ class Ddl:
         """Yield the statements that create the missing indexes."""
         for table in tables:
             indexes = sa.inspect(self._db).get_indexes(table.name) if self.exists(table) else []
-            missing = [i for i in self.qualified(table).indexes if i.name not in {index["name"] for index in indexes}]
+            missing = [
+                candidate
+                for candidate in self.qualified(table).indexes
+                if candidate.name not in {index["name"] for index in indexes}
+            ]
             yield from sorted(self.render(CreateIndex(index)) for index in missing)
 
     def upgrade_hold_change(self) -> list[str]:
         """Return the statements that merge the rows of an earlier release's counter table and add its primary key."""
         if not self.exists(HOLD_CHANGE) or self._db.scalar(statement("hold_change_is_current", self._dialect)):
             return []
-        return self._script("upgrade_hold_change", create=self._template("create_hold_change"))
+        return self._render_script("upgrade_hold_change", create=self._render_template("create_hold_change"))
 
     def count_holds(self, holds: Holds) -> Iterator[str]:
         """Yield the statement that starts each uncounted tenant's hold version at its number of existing holds."""
@@ -150,9 +154,9 @@ class Ddl:
         schemas = [self.function_name(name).rpartition(".")[0] for name in FUNCTIONS]
         path = ", ".join(dict.fromkeys([self.schema, self.separate_schema, *schemas, "pg_temp"]))
         for name, result in FUNCTIONS.items():
-            body, installed = f"\n{self._template(name)}\n", self.installed_function(name)
+            body, installed = f"\n{self._render_template(name)}\n", self.installed_function(name)
             if installed is None or (installed.body, installed.settings) != (body, f"search_path={path}"):
-                yield self._template(
+                yield self._render_template(
                     "create_function", name=self.function_name(name), result=result, path=path, body=body
                 )
 
@@ -163,10 +167,10 @@ class Ddl:
         location = self._db.scalar(statement("table_schema"), {"name": quoted(table)}) or self.schema
         return str(self._db.scalar(statement("schema_name"), {"schema": location}))
 
-    def _template(self, template: str, /, **values: str) -> str:
+    def _render_template(self, template: str, /, **values: str) -> str:
         """Return a statement without its leading comment, and with each ``<name>`` replaced."""
         text = re.sub(r"\A(--.*\n)+", "", sql_text(template, self._dialect)).strip()
         return re.sub(r"<(\w+)>", lambda match: {"schema": self.schema, **values}[match[1]], text)
 
-    def _script(self, template: str, /, **values: str) -> list[str]:
-        return self._template(template, **values).removesuffix(";").split(";\n")
+    def _render_script(self, template: str, /, **values: str) -> list[str]:
+        return self._render_template(template, **values).removesuffix(";").split(";\n")

@@ -60,11 +60,11 @@ def _erase(db: Connection, rows: Rows, archive: Any, index: ArchiveIndex) -> Non
         hold_version(db, guard, archive.tenant)  # raises an error if the guard is not installed
     use_exact_text(db)
     parts = load_parts(db, archive.id)
-    held = ArchiveHolds(db, rows, archive, parts, index).held_records()
-    expired = set(records_in(parts)) - held
+    held_records = ArchiveHolds(db, rows, archive, parts, index).held_records()
+    expired_records = set(records_in(parts)) - held_records
     origin = {name: getattr(archive, name) for name in ("policy", "sweep", "tenant")}
     for job in archive.after_delete or ():
-        outbox.add(db, origin, AfterDelete(**job), (part.of(expired) for part in parts))
+        outbox.add(db, origin, AfterDelete(**job), (part.of(expired_records) for part in parts))
     now = own_time(db)
-    erased = {"erased": archive.erased + len(expired), "erased_at": now} if expired else {}
-    keep_only(db, archive.id, parts, held, held=len(held), due_at=now + RECHECK_US, **erased)
+    erasure_changes = {"erased": archive.erased + len(expired_records), "erased_at": now} if expired_records else {}
+    keep_only(db, archive.id, parts, held_records, held=len(held_records), due_at=now + RECHECK_US, **erasure_changes)

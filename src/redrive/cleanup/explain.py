@@ -21,12 +21,12 @@ class _Explained(sa.Executable, sa.ClauseElement):
 
 @compiles(_Explained)
 def _explained(element: _Explained, compiler: Any, **options: Any) -> str:
-    words = "EXPLAIN QUERY PLAN" if compiler.dialect.name == "sqlite" else "EXPLAIN"
+    prefix = "EXPLAIN QUERY PLAN" if compiler.dialect.name == "sqlite" else "EXPLAIN"
     if element.as_json:
-        words += " (FORMAT JSON)"
+        prefix += " (FORMAT JSON)"
     text = compiler.process(element.statement, **options)
     compiler.isupdate = compiler.isdelete = False  # the result is a plan, whatever the statement
-    return f"{words} {text}"
+    return f"{prefix} {text}"
 
 
 def explain(db: Connection, statement: sa.Executable, parameters: dict[str, Any]) -> list[str]:

@@ -51,35 +51,54 @@ class Forecast(Record):
 
 def forecast(target: SweptDatabase, policy: RetentionPolicy, ledger: Ledger, period_us: int | None) -> Forecast:
     """Estimate the next sweep from previous sweeps and the current workers and limits."""
-    part = PARTITION.c
-    mine = SWEEP.c.policy == policy.name, SWEEP.c.partitions > 0
-    worked = part.result.not_in((PartitionResult.CANCELLED, PartitionResult.DISABLED))
+    columns = PARTITION.c
+    policy_sweeps = SWEEP.c.policy == policy.name, SWEEP.c.partitions > 0
+    is_processed = columns.result.not_in((PartitionResult.CANCELLED, PartitionResult.DISABLED))
     with target.reading() as db:
-        partitions = db.scalar(sa.select(SWEEP.c.partitions).where(*mine).order_by(SWEEP.c.due_at.desc()).limit(1))
-        done = sa.exists().where(part.sweep == SWEEP.c.sweep, worked)
-        last = sa.select(SWEEP.c.sweep).where(*mine, done).order_by(SWEEP.c.due_at.desc()).limit(1).scalar_subquery()
-        took = db.scalar(sa.select(sa.func.avg(part.took_us)).where(part.sweep == last, worked))
+        partitions = db.scalar(
+            sa.select(SWEEP.c.partitions).where(*policy_sweeps).order_by(SWEEP.c.due_at.desc()).limit(1)
+        )
+        has_processed = sa.exists().where(columns.sweep == SWEEP.c.sweep, is_processed)
+        last_sweep = (
+            sa.select(SWEEP.c.sweep)
+            .where(*policy_sweeps, has_processed)
+            .order_by(SWEEP.c.due_at.desc())
+            .limit(1)
+            .scalar_subquery()
+        )
+        average_us = db.scalar(sa.select(sa.func.avg(columns.took_us)).where(columns.sweep == last_sweep, is_processed))
         # Small partitions finish first, so a running sweep understates the rows of a partition.
-        running = sa.exists().where(part.sweep == SWEEP.c.sweep, part.result.is_(None), part.problem.is_(None))
-        ended = sa.select(SWEEP.c.sweep).where(*mine, done, ~running).order_by(SWEEP.c.due_at.desc()).limit(1)
-        measured = sa.func.coalesce(ended.scalar_subquery(), last)
-        rows_each = db.scalar(sa.select(sa.func.avg(part.deleted)).where(part.sweep == measured, worked))
-    attempt_us = None if took is None else max(1, int(took))
+        is_running = sa.exists().where(
+            columns.sweep == SWEEP.c.sweep, columns.result.is_(None), columns.problem.is_(None)
+        )
+        last_ended = (
+            sa.select(SWEEP.c.sweep)
+            .where(*policy_sweeps, has_processed, ~is_running)
+            .order_by(SWEEP.c.due_at.desc())
+            .limit(1)
+        )
+        measured_sweep = sa.func.coalesce(last_ended.scalar_subquery(), last_sweep)
+        rows_per_partition = db.scalar(
+            sa.select(sa.func.avg(columns.deleted)).where(columns.sweep == measured_sweep, is_processed)
+        )
+    attempt_us = None if average_us is None else max(1, int(average_us))
 
     def measure(tx: Tx) -> tuple[int, str | None, int | None]:
         meter = LoadMeter(tx, ledger_now(tx, ledger.estimate()))
         load = meter.load(Gate(GateKind.DESTINATION, policy.name))
-        usable = sum(cleanup_slots(slots) for handlers, slots in meter.fleet if slots and CLEANUP in handlers)
-        return usable, load.rate, load.concurrency
+        usable_slots = sum(cleanup_slots(slots) for handlers, slots in meter.fleet if slots and CLEANUP in handlers)
+        return usable_slots, load.rate, load.concurrency
 
     slots, rate, concurrency = ledger.read_sync(measure)
     per_second = None if rate is None else Rate.parse(rate).per_second
-    ceiling = fairness.capacity(slots, attempt_us, per_second, concurrency)
-    throughput, bound = ceiling.per_second, ceiling.bound.value
-    if policy.rate is not None and rows_each:
-        allowed = policy.rate.per_second / float(rows_each)
-        if throughput is None or allowed < throughput:
-            throughput, bound = allowed, "row_rate"
-    takes = None if partitions is None else fairness.drain_us(partitions, 1.0, throughput, 0.0)
+    capacity = fairness.capacity(slots, attempt_us, per_second, concurrency)
+    throughput, bound = capacity.per_second, capacity.bound.value
+    if policy.rate is not None and rows_per_partition:
+        row_rate_limit = policy.rate.per_second / float(rows_per_partition)
+        if throughput is None or row_rate_limit < throughput:
+            throughput, bound = row_rate_limit, "row_rate"
+    duration_us = None if partitions is None else fairness.drain_us(partitions, 1.0, throughput, 0.0)
     row_rate = None if policy.rate is None else str(policy.rate)
-    return Forecast(policy.name, partitions, attempt_us, slots, rate, throughput, bound, takes, period_us, row_rate)
+    return Forecast(
+        policy.name, partitions, attempt_us, slots, rate, throughput, bound, duration_us, period_us, row_rate
+    )

@@ -194,7 +194,7 @@ class Graph:
 
     def table(self, name: str, columns: Iterable[str] | None = None) -> sa.TableClause:
         """Build a new clause for one of the tables, by default with all its columns."""
-        types = self.types[name] if columns is None else {one: self.types[name][one] for one in columns}
+        types = self.types[name] if columns is None else {column: self.types[name][column] for column in columns}
         return table_of(name, types if self.is_postgres else dict.fromkeys(types, NullType()))
 
     @cached_property
@@ -234,18 +234,23 @@ class Graph:
 
         If an entry has a ``tenant`` column, a write waits only for that tenant's batches.
         """
-        found = []
+        guards = []
         for node in self.affected_nodes:
-            for one in (*node.protections, *(inherited for owner in node.owners for inherited in owner.protections)):
-                if isinstance(one.holds, Holds):
-                    any_tenant = one.tenant and not one.same_tenant
-                    found.append(self._guard(one.holds.table, None if any_tenant else one.holds.tenant))
+            for protection in (
+                *node.protections,
+                *(inherited for owner in node.owners for inherited in owner.protections),
+            ):
+                if isinstance(protection.holds, Holds):
+                    any_tenant = protection.tenant and not protection.same_tenant
+                    guards.append(
+                        self._guard_for(protection.holds.table, None if any_tenant else protection.holds.tenant)
+                    )
             for rule in node.retentions if node.path else [Retention(self.policy, None)]:
                 if periods := rule.policy.periods:
-                    found.append(self._guard(periods.table, None if rule.tenant else periods.column))
-        return list(dict.fromkeys(found))
+                    guards.append(self._guard_for(periods.table, None if rule.tenant else periods.column))
+        return list(dict.fromkeys(guards))
 
-    def _guard(self, table: str, tenant: str | None) -> Holds:
+    def _guard_for(self, table: str, tenant: str | None) -> Holds:
         # The trigger would lock a char(n) name with its padding, and batches lock it without.
         padded = self.is_postgres and tenant is not None and isinstance(self.types[table][tenant], sa.CHAR)
         return Holds(table, tenant=None if padded else tenant)
@@ -256,7 +261,9 @@ class Graph:
 
         A concurrent change to these rows, such as a new legal hold, could make the deletion wrong.
         """
-        exempt = {other for node in self.nodes for one in node.references for other in one.unless}
+        exempt = {
+            exempt_node for node in self.nodes for reference in node.references for exempt_node in reference.unless
+        }
         return [
             node
             for node in self.affected_nodes[1:]
@@ -265,9 +272,9 @@ class Graph:
 
     def tenant_paths(self, node: Node | Owner) -> list[TenantPath]:
         """Return the foreign-key paths by which a batch looks up the tenant of a row in ``node``'s table."""
-        paths = [one.tenant for one in node.protections]
+        paths = [protection.tenant for protection in node.protections]
         if isinstance(node, Node):
-            paths += [one.tenant for one in node.retentions]
+            paths += [retention.tenant for retention in node.retentions]
         return [path for path in dict.fromkeys(paths if node.path else [self.tenant, *paths]) if path]
 
     @cached_property
@@ -278,10 +285,18 @@ class Graph:
         changes to other tables. So no update may be able to change which rows of other tables matter.
         """
         root = self.root
-        plain = self.is_postgres and self.policy.deletes and self.policy.function is None and len(self.key) == 1
-        held_by_key = all(set(one.names) <= set(self.key) and not one.tenant for one in root.protections)
-        linked = root.children or any(not one.is_hold for one in root.references) or (self.tenant and self.tenant.links)
-        return plain and held_by_key and not (linked or root.owners or root.altered)
+        is_plain_delete = (
+            self.is_postgres and self.policy.deletes and self.policy.function is None and len(self.key) == 1
+        )
+        held_by_key = all(
+            set(protection.names) <= set(self.key) and not protection.tenant for protection in root.protections
+        )
+        has_links = (
+            root.children
+            or any(not reference.is_hold for reference in root.references)
+            or (self.tenant and self.tenant.links)
+        )
+        return is_plain_delete and held_by_key and not (has_links or root.owners or root.altered)
 
     def locked_tables(self) -> list[str]:
         """Return the tables in which batches lock rows, which requires the UPDATE privilege on PostgreSQL."""
@@ -295,15 +310,17 @@ class Graph:
         """Return the indexes that batches need: the table, the ideal columns, and how many of those are required."""
         hops = self.tenant.links if self.tenant else ()
         lookups = [*(link.columns for link in hops), (self.tenant.column,) if self.tenant else ()]
-        leading = (*lookups[0], self.policy.age)
-        required = len(lookups[0]) + len(self.policy.age_columns)
-        found = [(self.root.table, tuple(dict.fromkeys((*leading, *self.key))), required)]
-        found += [(link.parent, columns, 1) for link, columns in zip(hops, lookups[1:], strict=True)]
-        found += [(one.table, as_tuple(one.object), 1) for one in self.policy.all_holds if isinstance(one, Holds)]
+        leading_columns = (*lookups[0], self.policy.age)
+        required_count = len(lookups[0]) + len(self.policy.age_columns)
+        indexes = [(self.root.table, tuple(dict.fromkeys((*leading_columns, *self.key))), required_count)]
+        indexes += [(link.parent, columns, 1) for link, columns in zip(hops, lookups[1:], strict=True)]
+        indexes += [
+            (holds.table, as_tuple(holds.object), 1) for holds in self.policy.all_holds if isinstance(holds, Holds)
+        ]
         links = [node.path[-1] for node in self.nodes[1:]] + self.nullified
-        links += [one.link for node in self.nodes for one in node.references if not one.is_hold]
-        found += [(link.table, link.columns, 1) for link in links]
-        return [index for index in dict.fromkeys(found) if index[1]]
+        links += [reference.link for node in self.nodes for reference in node.references if not reference.is_hold]
+        indexes += [(link.table, link.columns, 1) for link in links]
+        return [index for index in dict.fromkeys(indexes) if index[1]]
 
     @cached_property
     def subject(self) -> str:
@@ -312,10 +329,10 @@ class Graph:
         Unlike :attr:`RetentionPolicy.subject`, it includes the holds that were found by inspecting the schema.
         """
         policy = self.policy
-        shared = (*policy.others, *policy.child_sources)
-        mentioned = {_term(one.table, one.holds) for one in shared}
-        mentioned |= {_term(policy.table, holds) for holds in policy.all_holds}
-        return "; ".join([policy.subject, *sorted(self._hold_terms - mentioned)])
+        shared_sources = (*policy.others, *policy.child_sources)
+        mentioned_terms = {_hold_term(source.table, source.holds) for source in shared_sources}
+        mentioned_terms |= {_hold_term(policy.table, holds) for holds in policy.all_holds}
+        return "; ".join([policy.subject, *sorted(self._hold_terms - mentioned_terms)])
 
     def may_do(self, subject: str) -> bool:
         """Return whether this policy may continue a sweep that began under the policy description ``subject``.
@@ -332,7 +349,7 @@ class Graph:
             sources += [(f"{node.table} reset", protection.holds) for protection in node.protections]
         for table, columns, owner, holds in self.inherited_holds:
             sources.append((f"{last_name(table)}({','.join(columns)}) owned by {last_name(owner)}", holds))
-        return {_term(table, holds) for table, holds in sources}
+        return {_hold_term(table, holds) for table, holds in sources}
 
     # Kept for callers of earlier releases
 
@@ -340,24 +357,27 @@ class Graph:
     def by_text(self) -> frozenset[Holds]:
         """The hold sources on SQLite that refer to a text column."""
         return frozenset(
-            one.holds
+            protection.holds
             for node in self.nodes
-            for one in node.protections
-            if isinstance(one.holds, Holds) and not self.is_postgres
-            if any(isinstance(self.types[node.table][name], sa.String) for name in one.names)
+            for protection in node.protections
+            if isinstance(protection.holds, Holds) and not self.is_postgres
+            if any(isinstance(self.types[node.table][name], sa.String) for name in protection.names)
         )
 
     @property
     def closed_too(self) -> frozenset[Holds]:
         """The hold sources whose foreign key keeps a row after the hold is released."""
         return frozenset(
-            one.holds
+            protection.holds
             for node in self.nodes
-            for one in node.protections
-            if isinstance(one.holds, Holds)
-            if any(key.is_hold and last_name(key.link.table) == last_name(one.holds.table) for key in node.references)
+            for protection in node.protections
+            if isinstance(protection.holds, Holds)
+            if any(
+                reference.is_hold and last_name(reference.link.table) == last_name(protection.holds.table)
+                for reference in node.references
+            )
         )
 
 
-def _term(table: str, holds: Holds | RowHold) -> str:
+def _hold_term(table: str, holds: Holds | RowHold) -> str:
     return f"{REFLECTED}{last_name(table)} {terms(holds)}"

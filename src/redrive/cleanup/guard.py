@@ -77,10 +77,10 @@ def hold_version(db: Connection, holds: Holds | None, tenant: str) -> int | None
         return None
     dialect = dialect_of(db)
     parameters = {**trigger_parameters(db, holds), "tenant": tenant}
-    missing, version, needs_merging = db.execute(statement("hold_version", dialect), parameters).one()
-    if missing and dialect == "sqlite":
+    lacks_trigger, version, needs_merging = db.execute(statement("hold_version", dialect), parameters).one()
+    if lacks_trigger and dialect == "sqlite":
         return None
-    if missing:
+    if lacks_trigger:
         raise ConfigError(
             f"{holds.table} lacks the triggers that make a sweep wait for new holds",
             param="cleanup",

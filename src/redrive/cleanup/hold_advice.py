@@ -55,8 +55,8 @@ def undeclared_holds(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
             and not any(catalog.overlap(key.table, declared) for declared in hold_tables)
         ]
         for source in dict.fromkeys(sources):
-            what = f"{source} looks like a legal hold, but no policy declares it, so it protects nothing"
-            yield False, what, f"add it to holds in a policy for {table}, which may have enabled = false"
+            message = f"{source} looks like a legal hold, but no policy declares it, so it protects nothing"
+            yield False, message, f"add it to holds in a policy for {table}, which may have enabled = false"
 
 
 def past_hold_times(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
@@ -66,8 +66,8 @@ def past_hold_times(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
     for name, holds, unit in dict.fromkeys(sources):
         if not isinstance(holds, RowHold) or holds.column is None or holds.where or named([holds.column], HOLD_END):
             continue
-        table, kind = graph.table(name), graph.types[name][holds.column]
-        if isinstance(kind, sa.Boolean) or (isinstance(kind, sa.Integer) and unit is None):
+        table, column_type = graph.table(name), graph.types[name][holds.column]
+        if isinstance(column_type, sa.Boolean) or (isinstance(column_type, sa.Integer) and unit is None):
             continue
         if db.scalar(sa.select(sa.exists().where(flagged(holds, table, unit)))):
             continue
@@ -78,5 +78,5 @@ def past_hold_times(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
         )
         if db.scalar(sa.select(sa.exists().where(has_passed(table.c[holds.column], unit)))):
             yield True, f"{name}.{holds.column} holds no row, because all of its times are in the past", hint
-        elif isinstance(kind, sa.DateTime | sa.Date):
+        elif isinstance(column_type, sa.DateTime | sa.Date):
             yield False, f"{name}.{holds.column} will hold a row only while its time is in the future", hint

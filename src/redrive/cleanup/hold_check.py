@@ -23,7 +23,7 @@ from redrive.cleanup.target import in_the_way
 
 FAR: Final = 32_503_680_000_000_000
 """The year 3000, by which every row has expired."""
-_TENANTS: Final = 10
+_TENANT_SAMPLE_SIZE: Final = 10
 """The number of tenants searched for a row to place the trial hold on."""
 NOBODY: Final = "0" * 32
 """A tenant that is valid as an integer, as text and as a UUID."""
@@ -34,130 +34,147 @@ Problem = tuple[bool, str, str | None]
 def try_hold(db: Connection, rows: Rows, policy: RetentionPolicy) -> list[Problem]:
     """Return the problems with the policy's hold tables. Leaves the database unchanged."""
     sources: dict[Holds, Protection] = {}
-    for one in rows.graph.root.protections:
-        if isinstance(one.holds, Holds) and one.holds in policy.all_holds:
-            sources.setdefault(one.holds, one)
+    for protection in rows.graph.root.protections:
+        if isinstance(protection.holds, Holds) and protection.holds in policy.all_holds:
+            sources.setdefault(protection.holds, protection)
     try:
         with db.begin_nested():
-            found = _free_row(db, rows)
-            problems = [problem for holds, one in sources.items() for problem in _misses(db, rows, holds, one)]
+            free_row = _find_free_row(db, rows)
+            problems = [
+                problem
+                for holds, protection in sources.items()
+                for problem in _unmatched_hold_problems(db, rows, holds, protection)
+            ]
     except sa.exc.DBAPIError as exc:
         if in_the_way(exc):
             raise  # another transaction's lock is not the policy's fault
         hint = "check the role's privileges, the where options, and the types of the compared columns"
         return [(True, f"the rows of {policy.table} cannot be queried: {_first_line(exc)}", hint)]
-    for holds, one in sources.items():
-        if found is not None and holds.where is None:  # a row that satisfies arbitrary SQL cannot be generated
-            problems += _trial(db, rows, holds, one, *found)
+    for holds, protection in sources.items():
+        if free_row is not None and holds.where is None:  # a row that satisfies arbitrary SQL cannot be generated
+            problems += _test_trial_hold(db, rows, holds, protection, *free_row)
     return problems
 
 
-def _trial(db: Connection, rows: Rows, holds: Holds, protection: Protection, scope: Scope, key: Key) -> list[Problem]:
+def _test_trial_hold(
+    db: Connection, rows: Rows, holds: Holds, protection: Protection, scope: Scope, key: Key
+) -> list[Problem]:
     """Place a hold on a removable row, check that it protects the row, and roll it back."""
-    trial, why = db.begin_nested(), "the INSERT added no row"
+    savepoint, reason = db.begin_nested(), "the INSERT added no row"
     try:
-        insert = _place(db, rows, holds, protection, rows.parameters(scope, [key]))
-        placed = db.execute(insert, execution_options={"preserve_rowcount": True}).rowcount
+        insert = _build_hold_insert(db, rows, holds, protection, rows.parameters(scope, [key]))
+        inserted_count = db.execute(insert, execution_options={"preserve_rowcount": True}).rowcount
         if not db.execute(*rows.still(scope, keys=[key])).all():
             return []
-        if placed:
+        if inserted_count:
             hint = "check the defaults, triggers and types of the columns listed in holds"
             return [(True, f"a new hold in {holds.table} would not protect its row", hint)]
     except sa.exc.DBAPIError as exc:
-        why = _first_line(exc)
+        reason = _first_line(exc)
     finally:
-        trial.rollback()
+        savepoint.rollback()
     hint = f"confirm the number of held rows with: redrive sweep plan {rows.policy.name}"
-    return [(False, f"could not insert a trial hold into {holds.table}: {why}", hint)]
+    return [(False, f"could not insert a trial hold into {holds.table}: {reason}", hint)]
 
 
-def _misses(db: Connection, rows: Rows, holds: Holds, protection: Protection) -> list[Problem]:
+def _unmatched_hold_problems(db: Connection, rows: Rows, holds: Holds, protection: Protection) -> list[Problem]:
     """Report open holds of which none matches a row, which suggests that the policy names the wrong columns."""
-    graph, own, table = rows.graph, rows.conditions.table, rows.policy.table
-    cases = open_holds(graph, holds, protection.unit)
-    objects = [cases.c[name] for name in as_tuple(holds.object)]
-    specific = and_(sa.true(), *(column.is_not(None) for column in objects))
-    applies = applies_to(holds, cases, rows.conditions.tenant_of(own, graph.tenant, fold=True))
+    graph, swept_table, table = rows.graph, rows.conditions.table, rows.policy.table
+    active_holds = open_holds(graph, holds, protection.unit)
+    objects = [active_holds.c[name] for name in as_tuple(holds.object)]
+    has_object = and_(sa.true(), *(column.is_not(None) for column in objects))
+    applies = applies_to(holds, active_holds, rows.conditions.tenant_of(swept_table, graph.tenant, fold=True))
 
     def exists(*tests: ColumnElement[bool]) -> bool:
         return bool(db.scalar(sa.select(sa.exists().where(*tests))))
 
-    def named(test: ColumnElement[bool]) -> ColumnElement[bool]:
-        return or_(*names_row(graph, graph.root, protection, own, cases, test))
+    def is_named(test: ColumnElement[bool]) -> ColumnElement[bool]:
+        return or_(*names_row(graph, graph.root, protection, swept_table, active_holds, test))
 
     def any_swept_row(*tests: ColumnElement[bool]) -> bool:
-        return bool(db.scalar(sa.select(any_row(own, *tests))))
+        return bool(db.scalar(sa.select(any_row(swept_table, *tests))))
 
     # The indexed join settles the usual case without scanning the swept table.
-    joined = map(equal, objects, (own.c[name] for name in protection.names))
-    if not objects or not exists(specific) or exists(*joined, applies):
+    join_tests = map(equal, objects, (swept_table.c[name] for name in protection.names))
+    if not objects or not exists(has_object) or exists(*join_tests, applies):
         return []
-    if not any_swept_row(named(sa.true())):
+    if not any_swept_row(is_named(sa.true())):
         hint = f"check that {', '.join(as_tuple(holds.object))} contains the row's {', '.join(protection.names)}"
         return [(False, f"no open hold in {holds.table} matches a row of {table}", hint)]
-    if any_swept_row(named(sa.true()), named(applies)):
+    if any_swept_row(is_named(sa.true()), is_named(applies)):
         return []
     # Holds on another table's rows may use the same IDs, but they would still name known tenants.
-    what = f"every open hold in {holds.table} that matches a row of {table} has a different tenant from that row"
+    message = f"every open hold in {holds.table} that matches a row of {table} has a different tenant from that row"
     hint = f"check that {holds.table}.{holds.tenant} and {table}.{rows.policy.tenant} use the same identifiers"
-    return [(not any_swept_row(any_row(cases, specific, applies)), what, hint)]
+    return [(not any_swept_row(any_row(active_holds, has_object, applies)), message, hint)]
 
 
-def _free_row(db: Connection, rows: Rows) -> tuple[Scope, Key] | None:
+def _find_free_row(db: Connection, rows: Rows) -> tuple[Scope, Key] | None:
     """Find a row on which to test a legal hold: one that no hold or related row already protects from deletion."""
     db.execute(*rows.see(Scope(NOBODY, FAR), limit=1)).all()  # validates the statement even if the table is empty
-    for tenant, *_ in db.execute(*rows.tenants(None, FAR, _TENANTS)).all():
+    for tenant, *_ in db.execute(*rows.tenants(None, FAR, _TENANT_SAMPLE_SIZE)).all():
         scope = Scope(tenant, FAR)
-        for place in db.execute(*rows.see(scope, limit=1)).all():
-            return scope, key_of(place[1:])
+        for position in db.execute(*rows.see(scope, limit=1)).all():
+            return scope, key_of(position[1:])
     return None
 
 
-def _place(db: Connection, rows: Rows, holds: Holds, protection: Protection, parameters: dict[str, Any]) -> Any:
+def _build_hold_insert(
+    db: Connection, rows: Rows, holds: Holds, protection: Protection, parameters: dict[str, Any]
+) -> Any:
     """Build the INSERT of a trial hold. Like an application, it leaves optional columns at their defaults."""
-    own = rows.conditions.table
+    swept_table = rows.conditions.table
     schema, table = split_name(holds.table)
-    found = sa.inspect(db)
-    columns = found.get_columns(table, schema)
-    cases = table_of(holds.table, {column["name"]: column["type"] for column in columns})
-    alone = [found.get_pk_constraint(table, schema)["constrained_columns"]]
-    alone += [one["column_names"] for one in found.get_unique_constraints(table, schema)]
-    copied: dict[str, Any] = dict(zip(as_tuple(holds.object), (own.c[name] for name in protection.names), strict=True))
+    inspector = sa.inspect(db)
+    columns = inspector.get_columns(table, schema)
+    hold_table = table_of(holds.table, {column["name"]: column["type"] for column in columns})
+    unique_keys = [inspector.get_pk_constraint(table, schema)["constrained_columns"]]
+    unique_keys += [constraint["column_names"] for constraint in inspector.get_unique_constraints(table, schema)]
+    copied_columns: dict[str, Any] = dict(
+        zip(as_tuple(holds.object), (swept_table.c[name] for name in protection.names), strict=True)
+    )
     if holds.tenant is not None:
-        copied[holds.tenant] = rows.conditions.tenant_of(own, rows.graph.tenant)
-    row = db.execute(sa.select(*map(read, copied.values())).select_from(own).where(rows.among_keys), parameters).first()
-    new = {name: _value(db, value, cases.c[name].type) for name, value in zip(copied, row or (), strict=False)}
+        copied_columns[holds.tenant] = rows.conditions.tenant_of(swept_table, rows.graph.tenant)
+    row = db.execute(
+        sa.select(*map(read, copied_columns.values())).select_from(swept_table).where(rows.among_keys), parameters
+    ).first()
+    values = {
+        name: _typed_literal(db, value, hold_table.c[name].type)
+        for name, value in zip(copied_columns, row or (), strict=False)
+    }
     if holds.active is not None:
-        new[holds.active] = _value(db, "1", cases.c[holds.active].type)
+        values[holds.active] = _typed_literal(db, "1", hold_table.c[holds.active].type)
     for column in columns:
         name = column["name"]
-        given = column["nullable"] or column["default"] is not None or column.get("identity") or column.get("computed")
-        if name not in new and not given:
-            new[name] = _some(db, cases.c[name], [name] in alone, name == holds.released)
-    return sa.insert(cases).from_select(list(new), sa.select(*new.values()))
+        is_optional = (
+            column["nullable"] or column["default"] is not None or column.get("identity") or column.get("computed")
+        )
+        if name not in values and not is_optional:
+            values[name] = _sample_value(db, hold_table.c[name], [name] in unique_keys, name == holds.released)
+    return sa.insert(hold_table).from_select(list(values), sa.select(*values.values()))
 
 
-def _some(db: Connection, column: sa.ColumnClause[Any], is_unique: bool, is_release: bool) -> Any:
+def _sample_value(db: Connection, column: sa.ColumnClause[Any], is_unique: bool, is_release: bool) -> Any:
     """Choose a value for a required column, copying it from an existing hold where that is harmless."""
-    kind, text = column.type, "0"
-    if is_unique and isinstance(kind, sa.Integer):
+    column_type, text = column.type, "0"
+    if is_unique and isinstance(column_type, sa.Integer):
         return sa.select(func.coalesce(func.max(column), 0) + 1).scalar_subquery()
-    if isinstance(kind, sa.Enum):
-        text = kind.enums[0]
-    elif isinstance(kind, sa.Uuid):
+    if isinstance(column_type, sa.Enum):
+        text = column_type.enums[0]
+    elif isinstance(column_type, sa.Uuid):
         text = str(uuid.uuid4())
-    elif isinstance(kind, sa.String):
+    elif isinstance(column_type, sa.String):
         text = secrets.token_hex(4)
-    elif isinstance(kind, sa.DateTime | sa.Date):
+    elif isinstance(column_type, sa.DateTime | sa.Date):
         text = "9999-12-31"
-    value = _value(db, text, kind)
+    value = _typed_literal(db, text, column_type)
     return value if is_unique or is_release else func.coalesce(sa.select(column).limit(1).scalar_subquery(), value)
 
 
-def _value(db: Connection, text: object, kind: Any) -> ColumnElement[Any]:
+def _typed_literal(db: Connection, text: object, column_type: Any) -> ColumnElement[Any]:
     """Convert text to a column's type. SQLite does so by itself."""
     value = sa.literal(text, TEXT)
-    return value if db.dialect.name == "sqlite" else sa.cast(value, kind)
+    return value if db.dialect.name == "sqlite" else sa.cast(value, column_type)
 
 
 def _first_line(exc: sa.exc.DBAPIError) -> str:

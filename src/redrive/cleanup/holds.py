@@ -27,19 +27,33 @@ def held(
     holds = protection.holds
     if isinstance(holds, RowHold):
         return [flagged(holds, rows, protection.unit)]
-    cases = open_holds(graph, holds, protection.unit)
-    applies = applies_to(holds, cases, tenant)
+    active_holds = open_holds(graph, holds, protection.unit)
+    applies = applies_to(holds, active_holds, tenant)
     if holds.object is None:
-        return [any_row(cases, applies)]
+        return [any_row(active_holds, applies)]
     pairs = list(zip(as_tuple(holds.object), protection.names, strict=True))
-    found = names_row(graph, node, protection, rows, cases, applies)
+    tests = names_row(graph, node, protection, rows, active_holds, applies)
     # A NULL in the object matches any value, so a hold without an object covers its whole tenant.
     for size in range(len(pairs)):
-        for given in combinations(pairs, size):
-            partial = and_(applies, *(cases.c[own].is_(None) for own, name in pairs if (own, name) not in given))
-            keys, objects = [folded(rows.c[name]) for _, name in given], [folded(cases.c[own]) for own, _ in given]
-            found.append(_listed(keys, objects, cases, partial) if given else any_row(cases, partial))
-    return found
+        for set_pairs in combinations(pairs, size):
+            partial_match = and_(
+                applies,
+                *(
+                    active_holds.c[hold_column].is_(None)
+                    for hold_column, name in pairs
+                    if (hold_column, name) not in set_pairs
+                ),
+            )
+            keys, objects = (
+                [folded(rows.c[name]) for _, name in set_pairs],
+                [folded(active_holds.c[hold_column]) for hold_column, _ in set_pairs],
+            )
+            tests.append(
+                _match_without_index(keys, objects, active_holds, partial_match)
+                if set_pairs
+                else any_row(active_holds, partial_match)
+            )
+    return tests
 
 
 def flagged(hold: RowHold, rows: sa.FromClause, unit: str | None) -> ColumnElement[bool]:
@@ -91,42 +105,50 @@ def names_row(
     holds = protection.holds
     assert isinstance(holds, Holds)
     pairs = list(zip(as_tuple(holds.object), protection.names, strict=True))
-    columns = [(cases.c[own], rows.c[name]) for own, name in pairs]
-    kinds = [(graph.types[holds.table][own], graph.types[node.table][name]) for own, name in pairs]
-    alike = all(comparable(*pair) for pair in kinds)
-    found = []
-    if not alike and not graph.is_postgres and all(isinstance(kind, sa.Integer) for _, kind in kinds):
-        found.append(_listed([key for _, key in columns], [own for own, _ in columns], cases, applies))
-    elif alike or not graph.is_postgres:
-        found.append(any_row(cases, applies, *(own == key for own, key in columns)))
-    if not graph.is_postgres and any(isinstance(kind, sa.String) for _, kind in kinds):
+    columns = [(cases.c[hold_column], rows.c[name]) for hold_column, name in pairs]
+    type_pairs = [(graph.types[holds.table][hold_column], graph.types[node.table][name]) for hold_column, name in pairs]
+    types_match = all(comparable(*pair) for pair in type_pairs)
+    tests = []
+    if (
+        not types_match
+        and not graph.is_postgres
+        and all(isinstance(column_type, sa.Integer) for _, column_type in type_pairs)
+    ):
+        tests.append(
+            _match_without_index(
+                [key for _, key in columns], [hold_column for hold_column, _ in columns], cases, applies
+            )
+        )
+    elif types_match or not graph.is_postgres:
+        tests.append(any_row(cases, applies, *(hold_column == key for hold_column, key in columns)))
+    if not graph.is_postgres and any(isinstance(column_type, sa.String) for _, column_type in type_pairs):
         # SQLite compares with the collation of the left operand, and either column may ignore case.
-        found.append(any_row(cases, applies, *(key == own for own, key in columns)))
+        tests.append(any_row(cases, applies, *(key == hold_column for hold_column, key in columns)))
 
     # Normalised values cannot use the index, so compare them only if the types differ or the key looks like a UUID.
-    textual = [
+    text_keys = [
         key
-        for (_, key), (_, kind) in zip(columns, kinds, strict=True)
-        if (isinstance(kind, sa.String) if graph.is_postgres else not isinstance(kind, sa.Integer))
+        for (_, key), (_, column_type) in zip(columns, type_pairs, strict=True)
+        if (isinstance(column_type, sa.String) if graph.is_postgres else not isinstance(column_type, sa.Integer))
     ]
-    if textual or not alike:
-        numeric = [any(isinstance(kind, sa.Integer) for kind in pair) for pair in kinds]
-        objects, keys = (list(map(normalised, side, numeric)) for side in zip(*columns, strict=True))
-        needed = or_(*map(may_be_uuid, textual)) if alike else sa.true()
-        found.append(_listed(keys, objects, cases, applies, needed))
-    return found
+    if text_keys or not types_match:
+        numeric_flags = [any(isinstance(column_type, sa.Integer) for column_type in pair) for pair in type_pairs]
+        objects, keys = (list(map(normalised, side, numeric_flags)) for side in zip(*columns, strict=True))
+        needs_normalising = or_(*map(may_be_uuid, text_keys)) if types_match else sa.true()
+        tests.append(_match_without_index(keys, objects, cases, applies, needs_normalising))
+    return tests
 
 
-def _listed(
+def _match_without_index(
     keys: Sequence[ColumnElement[Any]],
     objects: Sequence[ColumnElement[Any]],
-    cases: sa.FromClause,
+    active_holds: sa.FromClause,
     applies: ColumnElement[bool],
     *only_if: ColumnElement[bool],
 ) -> ColumnElement[bool]:
     """Match holds without an index. Unlike EXISTS, this reads the hold table once rather than once for each row."""
-    listed = sa.tuple_(*keys).in_(sa.select(*objects).where(applies).correlate_except(cases))
-    return sa.case((and_(*only_if, listed), sa.true()), else_=sa.false())
+    is_listed = sa.tuple_(*keys).in_(sa.select(*objects).where(applies).correlate_except(active_holds))
+    return sa.case((and_(*only_if, is_listed), sa.true()), else_=sa.false())
 
 
 def _not_false(where: str | None, row: sa.FromClause) -> ColumnElement[bool]:

@@ -21,15 +21,15 @@ _UUID_NOTATION: Final = re.compile(r"urn:uuid:|[-{} ]")
 def normalised(value: ColumnElement[Any], is_number: bool = False) -> ColumnElement[Any]:
     """Convert a value to text. A number loses its leading zeros, and a UUID becomes 32 lower-case digits."""
     if is_number:
-        return func.ltrim(func.trim(_text(value)), "0")
+        return func.ltrim(func.trim(_as_text(value)), "0")
     if not is_typed(value):
         return func.redrive_normalised(value)
-    return sa.case((may_be_uuid(value), _digits(value)), else_=_text(value))
+    return sa.case((may_be_uuid(value), _uuid_digits(value)), else_=_as_text(value))
 
 
 def may_be_uuid(value: ColumnElement[Any]) -> ColumnElement[bool]:
     """Test whether a value has the length of a UUID, ignoring its notation."""
-    return func.length(_digits(value) if is_typed(value) else normalised(value)) == _UUID_DIGITS
+    return func.length(_uuid_digits(value) if is_typed(value) else normalised(value)) == _UUID_DIGITS
 
 
 def folded(tenant: ColumnElement[Any]) -> ColumnElement[Any]:
@@ -68,9 +68,9 @@ def _normalise(value: object) -> str | None:
     return digits if len(digits) == _UUID_DIGITS else str(value)
 
 
-def _digits(value: ColumnElement[Any]) -> ColumnElement[Any]:
-    return func.translate(func.replace(func.lower(_text(value)), "urn:uuid:", ""), "-{} ", "")
+def _uuid_digits(value: ColumnElement[Any]) -> ColumnElement[Any]:
+    return func.translate(func.replace(func.lower(_as_text(value)), "urn:uuid:", ""), "-{} ", "")
 
 
-def _text(value: ColumnElement[Any]) -> ColumnElement[Any]:
+def _as_text(value: ColumnElement[Any]) -> ColumnElement[Any]:
     return sa.cast(value, TEXT).collate("default") if is_typed(value) else sa.cast(value, TEXT)

@@ -78,13 +78,16 @@ class Impact(Record):
 
 def measure(db: Connection, rows: Rows, cutoff_at: int) -> Impact:
     """Count the effect of a sweep. Reads every affected table in full."""
-    policy, found = rows.policy, survey(db, rows, cutoff_at)
+    policy, totals = rows.policy, survey(db, rows, cutoff_at)
     action = "delete" if policy.deletes else "anonymise" if policy.anonymise else "soft-delete"
     tables = tuple(
-        TableImpact(one.table, one.affected, one.total, one.affected / max(one.total, 1)) for one in found.tables
+        TableImpact(table.table, table.affected, table.total, table.affected / max(table.total, 1))
+        for table in totals.tables
     )
-    limit = policy.max_share or 1.0
-    over = _excess(tables, found.counts.blocked_by, limit) or _emptied_tenant(db, rows, cutoff_at, limit)
+    max_share = policy.max_share or 1.0
+    excess = _describe_excess(tables, totals.counts.blocked_by, max_share) or _describe_emptied_tenant(
+        db, rows, cutoff_at, max_share
+    )
     return Impact(
         policy=policy.name,
         action=action,
@@ -92,28 +95,28 @@ def measure(db: Connection, rows: Rows, cutoff_at: int) -> Impact:
         cutoff_at=cutoff_at,
         tenant_periods=policy.periods is not None,
         tables=tables,
-        holds=_with_coverage(db, rows, found.holds),
-        held=found.counts.held,
-        blocked_by=dict(found.counts.blocked_by),
+        holds=_with_coverage(db, rows, totals.holds),
+        held=totals.counts.held,
+        blocked_by=dict(totals.counts.blocked_by),
         max_share=policy.max_share,
-        over_limit=f"the sweep would {action} {over}, but max_share is {limit * 100:g}%" if over else None,
+        over_limit=f"the sweep would {action} {excess}, but max_share is {max_share * 100:g}%" if excess else None,
         warning=short_period(policy),
     )
 
 
-def _excess(tables: Sequence[TableImpact], blocked_by: Mapping[str, int], limit: float) -> str | None:
+def _describe_excess(tables: Sequence[TableImpact], blocked_by: Mapping[str, int], limit: float) -> str | None:
     """Describe the tables that would lose more than the share ``limit`` of their rows."""
-    if over := [table for table in tables if table.share > limit and table.affected >= TABLE_MINIMUM]:
-        return " and ".join(map(str, over))
+    if over_limit := [table for table in tables if table.share > limit and table.affected >= TABLE_MINIMUM]:
+        return " and ".join(map(str, over_limit))
     # Deleting the leaves of a tree unblocks their parents within the same sweep.
     root = tables[0]
-    most = root.affected + blocked_by.get(root.table, 0)
-    if root.affected and most >= TABLE_MINIMUM and (share := most / root.total) > limit:
-        return f"up to {TableImpact(root.table, most, root.total, share)}"
+    max_affected = root.affected + blocked_by.get(root.table, 0)
+    if root.affected and max_affected >= TABLE_MINIMUM and (share := max_affected / root.total) > limit:
+        return f"up to {TableImpact(root.table, max_affected, root.total, share)}"
     return None
 
 
-def _emptied_tenant(db: Connection, rows: Rows, cutoff_at: int, limit: float) -> str | None:
+def _describe_emptied_tenant(db: Connection, rows: Rows, cutoff_at: int, limit: float) -> str | None:
     """Describe the first tenant that would lose nearly all of its rows at once.
 
     A dormant tenant loses its last rows in the first sweep after they expire. So only a tenant with a backlog counts,
@@ -121,13 +124,13 @@ def _emptied_tenant(db: Connection, rows: Rows, cutoff_at: int, limit: float) ->
     """
     if limit >= 1 or rows.graph.tenant is None:
         return None
-    owned = sa.select(sa.func.count()).select_from(rows.conditions.table)
-    owned = owned.where(rows.conditions.owned_by(rows.conditions.tenant))
+    count_query = sa.select(sa.func.count()).select_from(rows.conditions.table)
+    count_query = count_query.where(rows.conditions.owned_by(rows.conditions.tenant))
     for overdue, counts in count_each(db, rows, scopes(db, rows, cutoff_at - BACKLOG_AGE)):
         if counts.free < TENANT_MINIMUM:
             continue
         affected = rows.count(db, Scope(overdue.tenant, cutoff_at)).free
-        total = db.execute(owned, rows.parameters(overdue)).scalar_one()
+        total = db.execute(count_query, rows.parameters(overdue)).scalar_one()
         if (share := affected / total) > max(limit, TENANT_SHARE):
             return f"{TableImpact(rows.graph.root.table, affected, total, share)} for tenant {overdue.tenant}"
     return None
@@ -142,12 +145,12 @@ def _with_coverage(db: Connection, rows: Rows, sources: list[HoldCount]) -> tupl
         tests: dict[tuple[str, str], list[Test]] = {source: [] for source in in_force}
         for node, protection, test in rows.conditions.by_source:
             tests.get((node.table, str(protection.holds)), []).append(test)
-        counts = sa.select(*(sa.func.count().filter(or_(*any_of)) for any_of in tests.values()))
-        return counts.select_from(rows.conditions.table).where(rows.conditions.owned_by(rows.conditions.tenant))
+        count_query = sa.select(*(sa.func.count().filter(or_(*source_tests)) for source_tests in tests.values()))
+        return count_query.select_from(rows.conditions.table).where(rows.conditions.owned_by(rows.conditions.tenant))
 
-    covered, last = Counter[tuple[str, str]](), None
-    while in_force and (tenants := db.execute(*rows.tenants(last, 0, CHUNK)).all()):
-        last, group = tenants[-1][0], [Scope(tenant, 0) for tenant, *_ in tenants]
+    covered, last_tenant = Counter[tuple[str, str]](), None
+    while in_force and (tenants := db.execute(*rows.tenants(last_tenant, 0, CHUNK)).all()):
+        last_tenant, group = tenants[-1][0], [Scope(tenant, 0) for tenant, *_ in tenants]
         for _, (totals,) in run_each(db, rows, lambda rows, scope: (statement(rows), rows.parameters(scope)), group):
             covered.update(dict(zip(in_force, totals, strict=True)))
     return tuple(replace(source, covered=covered[source.table, source.source]) for source in sources)

@@ -25,7 +25,7 @@ from redrive.cleanup.target import in_the_way
 
 SMALL: Final = 10_000
 """A table with fewer rows than this needs no index."""
-_UNKNOWN: Final = "batches may scan the table; the query plan is not available to this role"
+_UNKNOWN_EFFECT: Final = "batches may scan the table; the query plan is not available to this role"
 
 
 class MissingIndex(NamedTuple):
@@ -45,19 +45,19 @@ class MissingIndex(NamedTuple):
 def index_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem]:
     """Report missing indexes. One stops a sweep only if every batch would scan a large table."""
     for missing in missing_indexes(catalog, rows):
-        what = f"{missing.table} has no index for lookups by {', '.join(missing.columns)}"
-        advice, stops = "create it", False
+        message = f"{missing.table} has no index for lookups by {', '.join(missing.columns)}"
+        advice, is_fatal = "create it", False
         if _is_small(catalog.db, missing.partitions):
-            what += f", which is acceptable below {SMALL:,} rows"
+            message += f", which is acceptable below {SMALL:,} rows"
         elif missing.effect:
-            what += f", so {missing.effect}"
+            message += f", so {missing.effect}"
         else:
-            what += ", so every batch scans the table"
-            if stops := not rows.policy.allow_scans:
+            message += ", so every batch scans the table"
+            if is_fatal := not rows.policy.allow_scans:
                 advice = "set allow_scans = true to sweep anyway, or create it"
         if catalog.is_partitioned(missing.table):
             advice += " (to avoid blocking writes, first create it CONCURRENTLY on each partition)"
-        yield stops, what, f"{advice}: {missing.fix}"
+        yield is_fatal, message, f"{advice}: {missing.fix}"
 
 
 def missing_indexes(catalog: SchemaCatalog, rows: Rows) -> list[MissingIndex]:
@@ -80,46 +80,58 @@ class _Finder:
         """Yield the index that is missing to select a tenant's expired rows."""
         graph, table, age, path = self._graph, self._graph.root.table, self._rows.policy.age, self._graph.tenant
         tenant = () if path is None else path.links[0].columns if path.links else (path.column,)
-        needed = (*tenant, age)
-        ideal = tuple(dict.fromkeys((*needed, *graph.key)))
-        partitions = [part for part in self._planner.partitions(table) if not self._planner.has_index(part, needed)]
+        needed_columns = (*tenant, age)
+        ideal_columns = tuple(dict.fromkeys((*needed_columns, *graph.key)))
+        partitions = [
+            partition
+            for partition in self._planner.partitions(table)
+            if not self._planner.has_index(partition, needed_columns)
+        ]
         if not partitions:
             return
         # Like a batch, this statement reads the first due rows in order. It omits the lookups in other tables.
         query, parameters = self._rows.border(Scope(NOBODY, FAR))
-        searches = self._searches(table, (query.offset(None), parameters))
+        searches = self._plan_searches(table, (query.offset(None), parameters))
         if searches is None:
-            yield self._missing(table, needed, partitions, ideal, _UNKNOWN)
+            yield self._missing_index(table, needed_columns, partitions, ideal_columns, _UNKNOWN_EFFECT)
             return
         age_key = age if age in graph.types[table] else EXPRESSION
-        inexact = [part for part in partitions if not any(_is_exact(keys, tenant, age_key) for keys in searches[part])]
-        by_tenant = self._unindexed(table, tenant, graph.table(table)) if tenant else None
+        inexact = [
+            partition
+            for partition in partitions
+            if not any(_is_exact(keys, tenant, age_key) for keys in searches[partition])
+        ]
+        by_tenant = self._unindexed_partitions(table, tenant, graph.table(table)) if tenant else None
         if by_tenant is None:
-            scanned = [part for part in inexact if not searches[part]]
+            scanned = [partition for partition in inexact if not searches[partition]]
         else:
-            scanned = [part for part in inexact if part in by_tenant]
+            scanned = [partition for partition in inexact if partition in by_tenant]
         if scanned:
-            yield self._missing(table, needed, scanned, ideal)
+            yield self._missing_index(table, needed_columns, scanned, ideal_columns)
         elif inexact:
-            yield self._missing(table, needed, inexact, ideal, "batches may also read rows that have not expired")
+            yield self._missing_index(
+                table, needed_columns, inexact, ideal_columns, "batches may also read rows that have not expired"
+            )
         elif by_tenant and path and not path.links:
-            yield self._missing(table, tenant, by_tenant, tenant, "listing the tenants scans the table for each one")
+            yield self._missing_index(
+                table, tenant, by_tenant, tenant, "listing the tenants scans the table for each one"
+            )
 
     def for_lookups(self) -> Iterator[MissingIndex]:
         """Yield the indexes that are missing to look up tenants, holds, children and references."""
         for table, columns, source in self._lookups():
-            partitions = self._unindexed(table, columns, source)
+            partitions = self._unindexed_partitions(table, columns, source)
             if partitions is None:
-                yield self._missing(table, columns, self._planner.partitions(table), columns, _UNKNOWN)
+                yield self._missing_index(table, columns, self._planner.partitions(table), columns, _UNKNOWN_EFFECT)
             elif partitions:
-                yield self._missing(table, columns, partitions, columns)
+                yield self._missing_index(table, columns, partitions, columns)
 
     def _lookups(self) -> Iterator[tuple[str, tuple[str, ...], sa.FromClause]]:
         """Yield each lookup's table and columns, and the rows of the table that it considers."""
         graph = self._graph
         if path := graph.tenant:
-            onward = [*(link.columns for link in path.links), (path.column,)][1:]
-            for link, columns in zip(path.links, onward, strict=True):
+            next_columns = [*(link.columns for link in path.links), (path.column,)][1:]
+            for link, columns in zip(path.links, next_columns, strict=True):
                 yield link.parent, columns, graph.table(link.parent)
         protections = (protection for _, protection, _ in self._rows.conditions.by_source)
         for holds, unit in dict.fromkeys((protection.holds, protection.unit) for protection in protections):
@@ -128,26 +140,30 @@ class _Finder:
         links = [node.path[-1] for node in graph.nodes[1:]] + graph.nullified
         links += [reference.link for node in graph.nodes for reference in node.references]
         for link in dict.fromkeys(links):
-            matching = sa.select(graph.table(link.table, link.columns)).where(condition(link.where))
-            yield link.table, link.columns, matching.subquery()
+            matching_rows = sa.select(graph.table(link.table, link.columns)).where(condition(link.where))
+            yield link.table, link.columns, matching_rows.subquery()
 
-    def _unindexed(self, table: str, columns: Sequence[str], source: sa.FromClause) -> list[str] | None:
+    def _unindexed_partitions(self, table: str, columns: Sequence[str], source: sa.FromClause) -> list[str] | None:
         """Return the partitions in which no index finds rows by any of the columns, or None if that is unknown."""
         planner = self._planner
         partitions = [
-            part for part in planner.partitions(table) if not any(planner.has_index(part, [name]) for name in columns)
+            partition
+            for partition in planner.partitions(table)
+            if not any(planner.has_index(partition, [name]) for name in columns)
         ]
         if not partitions:
             return []
         # A subquery supplies a value that has the right type and, like the value in a join, is unknown to the planner.
-        other = self._graph.table(table).alias()
-        tests = (source.c[name] == sa.select(other.c[name]).limit(1).scalar_subquery() for name in columns)
-        searches = self._searches(table, (sa.select(1).select_from(source).where(*tests), {}))
+        table_alias = self._graph.table(table).alias()
+        tests = (source.c[name] == sa.select(table_alias.c[name]).limit(1).scalar_subquery() for name in columns)
+        searches = self._plan_searches(table, (sa.select(1).select_from(source).where(*tests), {}))
         if searches is None:
             return None
-        return [part for part in partitions if all(set(columns).isdisjoint(keys) for keys in searches[part])]
+        return [
+            partition for partition in partitions if all(set(columns).isdisjoint(keys) for keys in searches[partition])
+        ]
 
-    def _searches(self, table: str, query: Asked) -> dict[str, list[Search]] | None:
+    def _plan_searches(self, table: str, query: Asked) -> dict[str, list[Search]] | None:
         try:
             return self._planner.searches(table, query)
         except sa.exc.DBAPIError as exc:
@@ -155,15 +171,15 @@ class _Finder:
                 raise
             return None  # for example, ON DELETE SET NULL also updates tables that the role may not read
 
-    def _missing(
+    def _missing_index(
         self, table: str, columns: Sequence[str], partitions: list[str], ideal: Sequence[str], effect: str | None = None
     ) -> MissingIndex:
-        db, partitioned = self._catalog.db, self._catalog.is_partitioned(table)
-        if not partitioned and (invalid := self._planner.invalid_index(table, columns)):
+        db, is_partitioned = self._catalog.db, self._catalog.is_partitioned(table)
+        if not is_partitioned and (invalid_index := self._planner.invalid_index(table, columns)):
             schema, quote = split_name(table)[0], db.dialect.identifier_preparer.quote
-            fix = f"REINDEX INDEX CONCURRENTLY {'.'.join(map(quote, filter(None, (schema, invalid))))}"
+            fix = f"REINDEX INDEX CONCURRENTLY {'.'.join(map(quote, filter(None, (schema, invalid_index))))}"
         else:
-            fix = create_index(db, table, ideal, concurrently=not partitioned)
+            fix = create_index(db, table, ideal, concurrently=not is_partitioned)
         return MissingIndex(table, tuple(columns), partitions, fix, effect)
 
 
@@ -179,8 +195,8 @@ def _is_small(db: Connection, tables: Sequence[str]) -> bool:
     try:
         with db.begin_nested():
             for table in tables:
-                first = sa.select(1).select_from(table_of(table, {})).limit(SMALL - total).subquery()
-                total += db.execute(sa.select(sa.func.count()).select_from(first)).scalar_one()
+                sample = sa.select(1).select_from(table_of(table, {})).limit(SMALL - total).subquery()
+                total += db.execute(sa.select(sa.func.count()).select_from(sample)).scalar_one()
     except sa.exc.DBAPIError as exc:
         if in_the_way(exc):
             raise
@@ -194,7 +210,7 @@ def create_index(db: Connection, table: str, columns: Sequence[str], *, concurre
     keys: list[Any] = [
         sa.Column(key) if key.isidentifier() else sa.text(f"({key})".replace(":", r"\:")) for key in columns
     ]
-    label = re.sub(r"\W+", "_", "_".join((name, *columns))).strip("_")[:63]
-    index = sa.Index(label, *keys, postgresql_concurrently=concurrently)
+    index_name = re.sub(r"\W+", "_", "_".join((name, *columns))).strip("_")[:63]
+    index = sa.Index(index_name, *keys, postgresql_concurrently=concurrently)
     sa.Table(name, sa.MetaData(), *(key for key in keys if isinstance(key, sa.Column)), index, schema=schema)
     return str(sa.schema.CreateIndex(index).compile(db))

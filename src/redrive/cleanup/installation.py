@@ -21,9 +21,9 @@ from redrive.cleanup.tables import GUARD, HOLD_CHANGE, PARTITION, RECEIPT, SWEEP
 from redrive.cleanup.triggers import TriggerChanges
 from redrive.errors import ConfigError, Conflict
 
-_INSTALLING: Final = 0x72656472_73776565
+_INSTALL_LOCK_KEY: Final = 0x72656472_73776565
 """The advisory lock that serialises installations, including those of earlier releases."""
-_REQUIRED: Final = (SWEEP, PARTITION, RECEIPT, HOLD_CHANGE, GUARD)
+_REQUIRED_TABLES: Final = (SWEEP, PARTITION, RECEIPT, HOLD_CHANGE, GUARD)
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ class SchemaChange:
 def lock_installation(db: Connection) -> None:
     """Block other installations until the transaction ends. Call this before planning a change in order to apply it."""
     if dialect_of(db) == "postgres":
-        db.execute(sa.select(sa.func.pg_advisory_xact_lock(_INSTALLING)))
+        db.execute(sa.select(sa.func.pg_advisory_xact_lock(_INSTALL_LOCK_KEY)))
 
 
 def install(db: Connection, holds: Iterable[Holds]) -> None:
@@ -64,7 +64,7 @@ def install(db: Connection, holds: Iterable[Holds]) -> None:
     triggers = TriggerChanges(db, ddl)
     for guard in guards:
         triggers.require(guard)
-    SchemaChange(*_installation(db, ddl, _REQUIRED, guards, triggers)).apply(db)
+    SchemaChange(*_plan_statements(db, ddl, _REQUIRED_TABLES, guards, triggers)).apply(db)
 
 
 def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Collection[str] = ()) -> SchemaChange:
@@ -81,26 +81,28 @@ def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Co
             guards[policy.name] = read_schema(db, policy).guards
         except ConfigError:
             guards[policy.name], unresolved = guarded_tables(db, policy), True
-    users = triggers.other_users(known=() if unresolved else [*guards, *forget])
-    required = {holds: triggers.require(holds) for needed in guards.values() for holds in needed}
-    for name, needed in guards.items():
-        for trigger in (trigger for holds in needed for trigger in required[holds]):
-            users.setdefault(trigger, set()).add(name)
-    unused = [] if unresolved else [trigger for trigger, names in users.items() if not names]
-    triggers.remove(unused)
+    trigger_users = triggers.other_users(known=() if unresolved else [*guards, *forget])
+    required_triggers = {holds: triggers.require(holds) for policy_guards in guards.values() for holds in policy_guards}
+    for name, policy_guards in guards.items():
+        for trigger in (trigger for holds in policy_guards for trigger in required_triggers[holds]):
+            trigger_users.setdefault(trigger, set()).add(name)
+    unused_triggers = [] if unresolved else [trigger for trigger, names in trigger_users.items() if not names]
+    triggers.remove(unused_triggers)
 
-    optional = dict.fromkeys(table for policy in policies for table in archive_tables.tables_for(policy))
-    statements, publications = _installation(db, ddl, [*_REQUIRED, *optional], required, triggers)
-    foreign = {trigger: names for trigger, names in users.items() if names.isdisjoint(guards)}
-    kept = {
-        name: sorted({trigger.table for trigger, names in foreign.items() if name in names})
-        for name in sorted(set().union(*foreign.values()))
+    optional_tables = dict.fromkeys(table for policy in policies for table in archive_tables.tables_for(policy))
+    statements, publications = _plan_statements(
+        db, ddl, [*_REQUIRED_TABLES, *optional_tables], required_triggers, triggers
+    )
+    foreign_triggers = {trigger: names for trigger, names in trigger_users.items() if names.isdisjoint(guards)}
+    kept_guards = {
+        name: sorted({trigger.table for trigger, names in foreign_triggers.items() if name in names})
+        for name in sorted(set().union(*foreign_triggers.values()))
     }
-    unguarded = sorted({trigger.table for trigger in unused})
-    return SchemaChange([*statements, *triggers.record(users)], publications, unguarded, kept)
+    unguarded = sorted({trigger.table for trigger in unused_triggers})
+    return SchemaChange([*statements, *triggers.record(trigger_users)], publications, unguarded, kept_guards)
 
 
-def _installation(
+def _plan_statements(
     db: Connection, ddl: Ddl, tables: Sequence[Table], guards: Iterable[Holds], triggers: TriggerChanges
 ) -> tuple[list[str], list[str]]:
     """Return the statements of an installation, and the publications that its table changes affect."""
@@ -122,7 +124,7 @@ def plan_uninstall(db: Connection) -> SchemaChange:
     ddl = Ddl(db)
     triggers = TriggerChanges(db, ddl)
     triggers.remove(triggers.installed)
-    tables = [*reversed(archive_tables.OPTIONAL.sorted_tables), *_REQUIRED]
+    tables = [*reversed(archive_tables.OPTIONAL.sorted_tables), *_REQUIRED_TABLES]
     functions = map(ddl.installed_function, FUNCTIONS)
     statements = [
         *triggers.statements(),
@@ -148,7 +150,7 @@ def stop_sweeps(db: Connection) -> None:
 
 def check_unused(db: Connection, policies: Collection[str]) -> None:
     """Raise :class:`Conflict` if uninstalling would lose unfinished work, or affect a policy not in ``policies``."""
-    if reasons := list(_uses(db, policies)):
+    if reasons := list(_reasons_in_use(db, policies)):
         raise Conflict(
             f"redrive is still in use in the swept database: {'; '.join(reasons)}",
             param="force",
@@ -156,7 +158,7 @@ def check_unused(db: Connection, policies: Collection[str]) -> None:
         )
 
 
-def _uses(db: Connection, policies: Collection[str]) -> Iterator[str]:
+def _reasons_in_use(db: Connection, policies: Collection[str]) -> Iterator[str]:
     ddl = Ddl(db)
     if ddl.exists(SWEEP) and ddl.exists(PARTITION):
         has_work = sa.exists().where(PARTITION.c.sweep == SWEEP.c.sweep, PARTITION.c.result.is_(None))

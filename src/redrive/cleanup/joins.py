@@ -17,9 +17,12 @@ _Pairs = Sequence[tuple[ColumnElement[Any], ColumnElement[Any]]]
 
 def among(pairs: _Pairs, *where: Test) -> Test:
     """Test whether the left columns equal the right columns of any row that matches ``where``."""
-    cast = [(one, other) if comparable(one.type, other.type) else (read(one), read(other)) for one, other in pairs]
-    left, right = zip(*cast, strict=True)
-    return sa.tuple_(*left).in_(fenced(sa.select(*right).where(*where).correlate(None)))
+    comparable_pairs = [
+        (column, counterpart) if comparable(column.type, counterpart.type) else (read(column), read(counterpart))
+        for column, counterpart in pairs
+    ]
+    left_columns, right_columns = zip(*comparable_pairs, strict=True)
+    return sa.tuple_(*left_columns).in_(fenced(sa.select(*right_columns).where(*where).correlate(None)))
 
 
 def fenced(query: Any) -> Any:
@@ -33,14 +36,14 @@ def fenced(query: Any) -> Any:
 def joined(link: TableLink, child: FromClause, parent: FromClause) -> Test:
     """Test whether ``child`` refers to ``parent``. The link's ``where`` is not applied."""
     # With the parent on the left, SQLite uses the same collation as it does for the foreign key.
-    return and_(*(equal(referred, own) for own, referred in paired(link, child, parent)))
+    return and_(*(equal(referred, column) for column, referred in paired(link, child, parent)))
 
 
 def paired(link: TableLink, child: FromClause, parent: FromClause) -> _Pairs:
     """Return each of the child's columns with the parent's value for it."""
     return [
-        (child.c[own], sa.cast(parent.c[referred], TEXT) if own in link.as_text else parent.c[referred])
-        for own, referred in link.pairs
+        (child.c[column], sa.cast(parent.c[referred], TEXT) if column in link.as_text else parent.c[referred])
+        for column, referred in link.pairs
     ]
 
 
@@ -60,7 +63,7 @@ def any_owner(
     ``row`` belongs to an enclosing query, or is one of the ``sources``, which ``joins`` connect to that query.
     """
     tables, tests = list(sources), list(joins)
-    starts: Test = sa.true()
+    has_reference: Test = sa.true()
     for position, step in enumerate(path):
         if step.recursive and tables:  # a recursive query can refer only to the tables of an enclosing query
             tests.append(any_owner(graph, row, path[position:], test))
@@ -68,8 +71,8 @@ def any_owner(
         references = _references(step, row)
         if step.recursive:
             # Hide this test from the index, in which PostgreSQL would find all references again for each row.
-            starts = or_(*(column.is_not(None) for column in references)).is_(sa.true())
-            chain = _chain(graph, step, sa.select(*references).correlate(row))
+            has_reference = or_(*(column.is_not(None) for column in references)).is_(sa.true())
+            chain = _reference_chain(graph, step, sa.select(*references).correlate(row))
             tables.append(chain)
             references = list(chain.c)
         row = graph.table(step.parent).alias()
@@ -77,7 +80,9 @@ def any_owner(
         tests.append(_refers(step, references, row))
     else:
         tests.append(test(row))
-    return and_(starts, sa.exists(fenced(sa.select(1).select_from(*tables).where(*tests).correlate_except(*tables))))
+    return and_(
+        has_reference, sa.exists(fenced(sa.select(1).select_from(*tables).where(*tests).correlate_except(*tables)))
+    )
 
 
 def owners(graph: Graph, step: OwnerStep, rows: FromClause, which: Test) -> tuple[FromClause, Test]:
@@ -85,12 +90,14 @@ def owners(graph: Graph, step: OwnerStep, rows: FromClause, which: Test) -> tupl
     parent = graph.table(step.parent)
     if not step.recursive:
         (link,) = step.links
-        pairs = [(parent.c[referred], rows.c[own]) for own, referred in link.pairs]
+        pairs = [(parent.c[referred], rows.c[column]) for column, referred in link.pairs]
         return parent, among(pairs, which, condition(link.where))
-    chain = _chain(graph, step, sa.select(*_references(step, rows)).select_from(rows).where(which).correlate(None))
+    chain = _reference_chain(
+        graph, step, sa.select(*_references(step, rows)).select_from(rows).where(which).correlate(None)
+    )
     owner, key = graph.table(step.parent).alias(), step.links[0].referred
-    unique = [(parent.c[name], owner.c[name]) for name in key]
-    return parent, among(unique, _refers(step, list(chain.c), owner))
+    key_pairs = [(parent.c[name], owner.c[name]) for name in key]
+    return parent, among(key_pairs, _refers(step, list(chain.c), owner))
 
 
 def _references(step: OwnerStep, row: FromClause) -> list[ColumnElement[Any]]:
@@ -107,10 +114,10 @@ def _refers(step: OwnerStep, references: Sequence[ColumnElement[Any]], parent: F
     return or_(*(and_(*(equal(parent.c[name], next(values)) for name in link.referred)) for link in step.links))
 
 
-def _chain(graph: Graph, step: OwnerStep, first: sa.Select[Any]) -> FromClause:
+def _reference_chain(graph: Graph, step: OwnerStep, base_query: sa.Select[Any]) -> FromClause:
     """Extend a query for references within a table by the references of the rows that they lead to, to any depth."""
-    labelled = (column.label(f"{number}reference") for number, column in enumerate(first.selected_columns))
-    chain = first.with_only_columns(*labelled).cte(recursive=True, nesting=True)
+    labelled = (column.label(f"{number}reference") for number, column in enumerate(base_query.selected_columns))
+    chain = base_query.with_only_columns(*labelled).cte(recursive=True, nesting=True)
     parent = graph.table(step.parent).alias()
-    following = sa.select(*_references(step, parent)).where(_refers(step, list(chain.c), parent))
-    return chain.union(following.correlate(None))
+    recursive_query = sa.select(*_references(step, parent)).where(_refers(step, list(chain.c), parent))
+    return chain.union(recursive_query.correlate(None))

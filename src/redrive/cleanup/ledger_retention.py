@@ -35,10 +35,10 @@ def is_one(sweep: str) -> bool:
 
 def policy(ledger: Ledger) -> RetentionPolicy:
     """Build a policy for display in reports. ``keep_us`` is the shortest retention period of the last run."""
-    rules = [RetentionRules.parse(_run_facts(entry)["rules"]) for entry in _entries(ledger, limit=1)]
-    kept = (rules[0].shortest if rules else None) or SHORTEST
+    rules = [RetentionRules.parse(_run_details(entry)["rules"]) for entry in _purge_entries(ledger, limit=1)]
+    keep_us = (rules[0].shortest if rules else None) or SHORTEST
     return RetentionPolicy(
-        OWN_RETENTION, "delivery", "disposition", "ended_at", kept, Holds("dead_letter", "seq"), key="seq"
+        OWN_RETENTION, "delivery", "disposition", "ended_at", keep_us, Holds("dead_letter", "seq"), key="seq"
     )
 
 
@@ -47,50 +47,52 @@ def latest(ledger: Ledger, limit: int, seen: tuple[int, str] | None = None) -> l
     until = None
     if seen is not None:
         until = seen[0] + (SECOND if f"{OWN_RETENTION}:{instant(seen[0])}" < seen[1] else 0)
-    return [_view(entry) for entry in _entries(ledger, limit=limit, until=until)]
+    return [_to_sweep_view(entry) for entry in _purge_entries(ledger, limit=limit, until=until)]
 
 
 def show(ledger: Ledger, sweep: str) -> SweepView:
     """Return one run. Raises :class:`NotFound`."""
-    return _view(_entry(ledger, sweep))
+    return _to_sweep_view(_find_entry(ledger, sweep))
 
 
 def ends(ledger: Ledger, sweep: str) -> Iterator[TenantView]:
     """Yield a run's counts of deleted and retained deliveries for each final state."""
-    facts = _run_facts(_entry(ledger, sweep))
-    for end in ENDED:
-        deleted, held = facts[end.label], facts["held"] if end is Disposition.DEAD else 0
+    details = _run_details(_find_entry(ledger, sweep))
+    for state in ENDED:
+        deleted, held = details[state.label], details["held"] if state is Disposition.DEAD else 0
         if deleted or held:
             counts = (deleted + held, deleted, held, 0, 0)
-            yield TenantView(end.label, "done", *counts, None, "")
+            yield TenantView(state.label, "done", *counts, None, "")
 
 
-def _entry(ledger: Ledger, sweep: str) -> AuditEntry:
+def _find_entry(ledger: Ledger, sweep: str) -> AuditEntry:
     """Find a run's audit entry. The run's ID contains the second in which it ended."""
     try:
         ended_at = utc_us(datetime.fromisoformat(sweep.partition(":")[2]))
     except ValueError:
         ended_at = None
-    found = [] if ended_at is None else _entries(ledger, limit=1, since=ended_at, until=ended_at + SECOND)
-    if not found:
+    entries = [] if ended_at is None else _purge_entries(ledger, limit=1, since=ended_at, until=ended_at + SECOND)
+    if not entries:
         raise NotFound(f"there is no sweep {sweep!r}", param="sweep", hint="see: redrive sweep list")
-    return found[0]
+    return entries[0]
 
 
-def _entries(ledger: Ledger, *, limit: int, since: int | None = None, until: int | None = None) -> Sequence[AuditEntry]:
+def _purge_entries(
+    ledger: Ledger, *, limit: int, since: int | None = None, until: int | None = None
+) -> Sequence[AuditEntry]:
     """Return the purge audit entries in a time range, newest first."""
-    chosen = AuditFilter(action=PURGED, target="ledger", since=since, until=until)
-    return ledger.read_sync(lambda tx: search_audit(tx, chosen, None, min(limit, MAX_PAGE))).items
+    filters = AuditFilter(action=PURGED, target="ledger", since=since, until=until)
+    return ledger.read_sync(lambda tx: search_audit(tx, filters, None, min(limit, MAX_PAGE))).items
 
 
-def _run_facts(entry: AuditEntry) -> dict[str, Any]:
+def _run_details(entry: AuditEntry) -> dict[str, Any]:
     """Parse a run's audit entry. Entries written by 0.3.0 have no held count or duration."""
     return {"held": 0, "duration_us": 0, **json.loads(entry.after or "{}")}
 
 
-def _view(entry: AuditEntry) -> SweepView:
-    facts = _run_facts(entry)
-    rules, began_at = RetentionRules.parse(facts["rules"]), entry.at - facts["duration_us"]
+def _to_sweep_view(entry: AuditEntry) -> SweepView:
+    details = _run_details(entry)
+    rules, began_at = RetentionRules.parse(details["rules"]), entry.at - details["duration_us"]
     ended_at = entry.at // SECOND * SECOND
     return SweepView(
         id=f"{OWN_RETENTION}:{instant(ended_at)}",
@@ -106,9 +108,9 @@ def _view(entry: AuditEntry) -> SweepView:
         cancelled_why=None,
         partitions=0,
         done=0,
-        deleted=sum(facts[end.label] for end in ENDED),
+        deleted=sum(details[state.label] for state in ENDED),
         children=0,
-        held=facts["held"],
+        held=details["held"],
         narrowed=0,
-        duration_us=facts["duration_us"],
+        duration_us=details["duration_us"],
     )

@@ -43,21 +43,30 @@ class ForeignKeys:
 
     def known_as(self, table: str) -> str:
         """Return a table's canonical name, in lower case on SQLite."""
-        return self._fold(self.catalog.known_as(table))
+        return self._fold_case(self.catalog.known_as(table))
 
     def cases(self, policy: RetentionPolicy) -> set[str]:
         """Return the hold tables that protect a policy's rows."""
-        return {self.known_as(one.holds.table) for one in policy.sources if isinstance(one.holds, Holds)}
+        return {self.known_as(source.holds.table) for source in policy.sources if isinstance(source.holds, Holds)}
 
     def column(self, key: ForeignKey, referred: str) -> str | None:
         """Return the column of a foreign key that refers to ``referred``."""
-        return next((own for own, other in key.pairs if self._fold(other) == self._fold(referred)), None)
+        return next(
+            (
+                column
+                for column, parent_column in key.pairs
+                if self._fold_case(parent_column) == self._fold_case(referred)
+            ),
+            None,
+        )
 
     def sharing(self, table: str, key: str) -> str | None:
         """Return the partitioned table that contains ``table``, if ``key`` is not unique across it."""
-        return next((one for one in self.catalog.partition_of(table) if not self.catalog.is_unique(one, [key])), None)
+        return next(
+            (parent for parent in self.catalog.partition_of(table) if not self.catalog.is_unique(parent, [key])), None
+        )
 
-    def _fold(self, name: str) -> str:
+    def _fold_case(self, name: str) -> str:
         return name if self.catalog.is_postgres else name.lower()
 
 
@@ -87,42 +96,52 @@ def with_sources_here(db: Connection, policy: RetentionPolicy) -> RetentionPolic
     """Return the policy without the hold sources of same-named tables in other schemas or databases."""
     catalog = SchemaCatalog(db)
 
-    def here(table: str, sources: Iterable[HoldSource]) -> tuple[HoldSource, ...]:
+    def local_sources(table: str, sources: Iterable[HoldSource]) -> tuple[HoldSource, ...]:
         return tuple(
-            replace(one, table=table, elsewhere=False)
-            for one in sources
-            if not one.elsewhere or all(has_columns(db, name, columns_of(one, name)) for name, _ in _columns(one))
-            if catalog.overlap(one.table, table)
+            replace(source, table=table, elsewhere=False)
+            for source in sources
+            if not source.elsewhere
+            or all(has_columns(db, name, columns_of(source, name)) for name, _ in _referenced_columns(source))
+            if catalog.overlap(source.table, table)
         )
 
-    children = tuple(replace(child, sources=here(child.table, child.sources)) for child in policy.children)
-    return replace(policy, others=here(policy.table, policy.others), children=children)
+    children = tuple(replace(child, sources=local_sources(child.table, child.sources)) for child in policy.children)
+    return replace(policy, others=local_sources(policy.table, policy.others), children=children)
 
 
 def columns_of(one: RetentionPolicy | HoldSource, table: str) -> set[str]:
     """Return the columns of a table that a policy or hold source names."""
-    return {column for name, columns in _columns(one) if name == table for column in columns if isinstance(column, str)}
+    return {
+        column
+        for name, columns in _referenced_columns(one)
+        if name == table
+        for column in columns
+        if isinstance(column, str)
+    }
 
 
-def _columns(one: RetentionPolicy | HoldSource) -> Iterator[tuple[str, Iterable[object]]]:
-    yield one.table, (*as_tuple(one.key), one.tenant, None if "(" in one.age else one.age)
-    if isinstance(one, RetentionPolicy):
-        yield one.table, dict(one.anonymise)
-        yield from (found for source in one.sources for found in _columns(source))
-        yield from ((child.table, as_tuple(child.column)) for child in one.children)
-        if one.tenants is not None:
-            yield one.tenants.table, [one.tenants.column]
-    elif isinstance(holds := one.holds, Holds):
-        yield one.table, as_tuple(one.named)
+def _referenced_columns(definition: RetentionPolicy | HoldSource) -> Iterator[tuple[str, Iterable[object]]]:
+    yield (
+        definition.table,
+        (*as_tuple(definition.key), definition.tenant, None if "(" in definition.age else definition.age),
+    )
+    if isinstance(definition, RetentionPolicy):
+        yield definition.table, dict(definition.anonymise)
+        yield from (entry for source in definition.sources for entry in _referenced_columns(source))
+        yield from ((child.table, as_tuple(child.column)) for child in definition.children)
+        if definition.tenants is not None:
+            yield definition.tenants.table, [definition.tenants.column]
+    elif isinstance(holds := definition.holds, Holds):
+        yield definition.table, as_tuple(definition.named)
         yield holds.table, (*as_tuple(holds.object), holds.tenant, holds.released, holds.active)
 
 
 def unheld(source: HoldSource, rows: sa.TableClause, schema: Schema | Graph) -> ColumnElement[bool]:
     """Build the SQL condition that no open legal hold in ``source`` protects a row. Bind the tenant as ``1tenant``."""
-    holds, named = source.holds, source.named
-    if not (isinstance(holds, Holds) and isinstance(holds.object, str) and isinstance(named, str)):
+    holds, key_column = source.holds, source.named
+    if not (isinstance(holds, Holds) and isinstance(holds.object, str) and isinstance(key_column, str)):
         raise TypeError("unheld() needs a hold table with one object column; use Rows.conditions.free instead")
-    cases = schema.table(holds.table, columns_of(source, holds.table)).alias()
+    hold_table = schema.table(holds.table, columns_of(source, holds.table)).alias()
     default = TEXT if holds in schema.by_text else NullType()
     types = {
         table: schema.types.get(table) or dict.fromkeys(columns_of(source, table), default)
@@ -132,8 +151,8 @@ def unheld(source: HoldSource, rows: sa.TableClause, schema: Schema | Graph) -> 
     policy = RetentionPolicy("", source.table, source.tenant, source.age, 0, holds)
     graph = Graph(policy, node, as_tuple(source.key), True, None, [], [], types, is_typed(tenant))
     tests = held(
-        graph, node, Protection(holds, (named,), source.unit, None), rows, folded(parameter(tenant, "1tenant"))
+        graph, node, Protection(holds, (key_column,), source.unit, None), rows, folded(parameter(tenant, "1tenant"))
     )
     if holds in schema.closed_too:
-        tests.append(any_row(cases, rows.c[named] == cases.c[holds.object]))
+        tests.append(any_row(hold_table, rows.c[key_column] == hold_table.c[holds.object]))
     return sa.and_(*(~test for test in tests))

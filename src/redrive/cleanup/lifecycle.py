@@ -31,7 +31,7 @@ class Lifecycle:
         self._targets = targets
         self._database = database
         if database is not None:
-            target = self._default()
+            target = self._default_target()
             self._databases = {target: self._databases.get(target, [])}
 
     def install(self, forget: Collection[str], *, allow_published: bool) -> list[str]:
@@ -50,13 +50,13 @@ class Lifecycle:
                     *(", ".join(tables), policy, policy),
                 )
 
-        for target, policies in self._selected(or_default=bool(forget)):
+        for target, policies in self._selected_targets(or_default=bool(forget)):
             target.altering(partial(install, policies))
         return sorted(policy.name for policies in self._databases.values() for policy in policies)
 
     def install_sql(self, forget: Collection[str]) -> str:
         """Return the script that :meth:`install` would run."""
-        return self._script(partial(installation.plan_install, forget=forget), or_default=bool(forget))
+        return self._build_script(partial(installation.plan_install, forget=forget), or_default=bool(forget))
 
     def uninstall(self, audit: Callable[[], object], *, force: bool) -> bool:
         """Uninstall from each database, and return whether anything was installed.
@@ -72,25 +72,25 @@ class Lifecycle:
         if not self.uninstall_sql(force=force):
             return False
         audit()
-        for target, policies in self._selected(or_default=True):
+        for target, policies in self._selected_targets(or_default=True):
             target.altering(partial(uninstall, policies))
         return True
 
     def uninstall_sql(self, *, force: bool) -> str:
         """Return the script that :meth:`uninstall` would run."""
-        return self._script(partial(_plan_uninstall, force=force), or_default=True)
+        return self._build_script(partial(_plan_uninstall, force=force), or_default=True)
 
-    def _default(self) -> SweptDatabase:
+    def _default_target(self) -> SweptDatabase:
         return self._targets.of(RetentionPolicy("", "", None, "", 0, None, database=self._database))
 
-    def _selected(self, *, or_default: bool) -> list[tuple[SweptDatabase, list[RetentionPolicy]]]:
-        return list(self._databases.items()) or ([(self._default(), [])] if or_default else [])
+    def _selected_targets(self, *, or_default: bool) -> list[tuple[SweptDatabase, list[RetentionPolicy]]]:
+        return list(self._databases.items()) or ([(self._default_target(), [])] if or_default else [])
 
-    def _script(
+    def _build_script(
         self, plan: Callable[[Connection, Sequence[RetentionPolicy]], SchemaChange], *, or_default: bool
     ) -> str:
         sections = []
-        for target, policies in self._selected(or_default=or_default):
+        for target, policies in self._selected_targets(or_default=or_default):
             with target.reading() as db:
                 change = plan(db, policies)
             if not change.statements:

@@ -44,39 +44,46 @@ def _child_link(
     catalog.columns(table)
     catalog.columns(parent)
     outgoing = catalog.of(table)
-    to_parent = [one for one in outgoing if catalog.overlap(one.to, parent)]
+    to_parent = [fk for fk in outgoing if catalog.overlap(fk.to, parent)]
 
-    def enforced(one: ForeignKey) -> bool:
-        return table in catalog.parts(one.table) and parent in catalog.parts(one.to)
+    def is_enforced(fk: ForeignKey) -> bool:
+        return table in catalog.parts(fk.table) and parent in catalog.parts(fk.to)
 
-    for one in to_parent:
-        if set(columns) == set(one.columns):
-            return TableLink(table, one.columns, parent, one.referred, child.where, enforced(one))
+    for fk in to_parent:
+        if set(columns) == set(fk.columns):
+            return TableLink(table, fk.columns, parent, fk.referred, child.where, is_enforced(fk))
 
     link = TableLink(table, columns, parent, key, child.where, enforced=False)
     if len(columns) != len(key):
-        raise _mismatch(link, to_parent)
-    for whole in catalog.partition_of(parent):
-        if not catalog.is_unique(whole, key):
-            what = f"{parent}.{', '.join(key)} is not unique across {whole}: children of other rows would be deleted"
-            raise ConfigError(what, param="children", hint=f'use table = "{whole}"')
-    for one in to_parent:
-        if set(link.pairs) <= one.pairs:  # a NULL in any of its other columns disables the foreign key
-            return replace(link, enforced=enforced(one) and set(one.columns) <= {*columns, *catalog.required(table)})
+        raise _mismatch_error(link, to_parent)
+    for partitioned_table in catalog.partition_of(parent):
+        if not catalog.is_unique(partitioned_table, key):
+            message = f"{parent}.{', '.join(key)} is not unique across {partitioned_table}: children of other rows would be deleted"
+            raise ConfigError(message, param="children", hint=f'use table = "{partitioned_table}"')
+    for fk in to_parent:
+        if set(link.pairs) <= fk.pairs:  # a NULL in any of its other columns disables the foreign key
+            return replace(link, enforced=is_enforced(fk) and set(fk.columns) <= {*columns, *catalog.required(table)})
 
     # A child may also get the parent's key through a foreign key to one of its siblings.
-    declared = {(catalog.known_as(one.table), name) for one in siblings for name in as_tuple(one.column)}
-    elsewhere = [one for one in outgoing if set(columns) <= set(one.columns)]
-    if elsewhere and not any((one.to, to) in declared for one in elsewhere for own, to in one.pairs if own in columns):
-        raise _mismatch(link, to_parent)
-    if not elsewhere:
+    sibling_columns = {
+        (catalog.known_as(sibling.table), name) for sibling in siblings for name in as_tuple(sibling.column)
+    }
+    other_keys = [fk for fk in outgoing if set(columns) <= set(fk.columns)]
+    if other_keys and not any(
+        (fk.to, referred_column) in sibling_columns
+        for fk in other_keys
+        for column, referred_column in fk.pairs
+        if column in columns
+    ):
+        raise _mismatch_error(link, to_parent)
+    if not other_keys:
         _check_polymorphic(catalog, link)
-    if child.where is None and any(set(key) <= set(one.referred) for one in to_parent):
-        raise _mismatch(link, to_parent, f', or add where = "true" if both columns refer to {parent}')
+    if child.where is None and any(set(key) <= set(fk.referred) for fk in to_parent):
+        raise _mismatch_error(link, to_parent, f', or add where = "true" if both columns refer to {parent}')
     as_text = (
-        own
-        for own, referred in link.pairs
-        if isinstance(catalog.columns(table)[own], sa.String)
+        column
+        for column, referred in link.pairs
+        if isinstance(catalog.columns(table)[column], sa.String)
         and isinstance(catalog.columns(parent)[referred], sa.Integer)
     )
     return replace(link, as_text=tuple(as_text))
@@ -86,21 +93,19 @@ def _check_polymorphic(catalog: SchemaCatalog, link: TableLink) -> None:
     """Require a polymorphic child's condition to test its type column, unless it is an explicit ``true``."""
     where = (link.where or "").lower()
     for column in () if where == "true" else link.columns:
-        if (kind := catalog.type_column(link.table, column)) and kind.lower() not in where:
-            what = f"{link.table}.{column} looks polymorphic: rows with any {kind} would be deleted"
-            hint = (
-                f"""add where = "{kind} = '...'" to the child, or where = "true" if all rows refer to {link.parent}"""
-            )
-            raise ConfigError(what, param="children", hint=hint)
+        if (type_column := catalog.type_column(link.table, column)) and type_column.lower() not in where:
+            message = f"{link.table}.{column} looks polymorphic: rows with any {type_column} would be deleted"
+            hint = f"""add where = "{type_column} = '...'" to the child, or where = "true" if all rows refer to {link.parent}"""
+            raise ConfigError(message, param="children", hint=hint)
 
 
-def _mismatch(link: TableLink, candidates: Sequence[ForeignKey], alternative: str = "") -> ConfigError:
+def _mismatch_error(link: TableLink, candidates: Sequence[ForeignKey], alternative: str = "") -> ConfigError:
     hint = f"list the columns that contain the primary key of {link.parent}, in the same order"
     for key in candidates[:1]:
-        columns = [own for own, referred in key.pairs if (referred,) == link.referred] or key.columns
+        columns = [column for column, referred in key.pairs if (referred,) == link.referred] or key.columns
         hint = f"column = {json.dumps(columns[0] if len(columns) == 1 else columns)}"
-    what = f"{link.table}.{', '.join(link.columns)} does not refer to the key of {link.parent}"
-    return ConfigError(f"{what}: unrelated rows would be deleted", param="children", hint=hint + alternative)
+    message = f"{link.table}.{', '.join(link.columns)} does not refer to the key of {link.parent}"
+    return ConfigError(f"{message}: unrelated rows would be deleted", param="children", hint=hint + alternative)
 
 
 def tenant_path(catalog: SchemaCatalog, policy: RetentionPolicy, path: Sequence[TableLink] = ()) -> TenantPath | None:
@@ -114,13 +119,13 @@ def tenant_path(catalog: SchemaCatalog, policy: RetentionPolicy, path: Sequence[
     table, links = catalog.known_as(policy.table), list(reversed(path))
     for column in via.via:
         check_columns(catalog, table, column)
-        keys = [one for one in catalog.of(table) if column in one.columns]
-        keys = [one for one in keys if len(one.columns) == 1] or keys
-        found = {TableLink(table, one.columns, one.to, one.referred) for one in keys}
-        if len(found) != 1:
-            what = f"tenant.via needs exactly one foreign key on {table}.{column}, but there are {len(found)}"
-            raise ConfigError(what, param="tenant", hint="name a foreign-key column, or set tenant = false")
-        links.append(found.pop())
+        keys = [key for key in catalog.of(table) if column in key.columns]
+        keys = [key for key in keys if len(key.columns) == 1] or keys
+        candidates = {TableLink(table, key.columns, key.to, key.referred) for key in keys}
+        if len(candidates) != 1:
+            message = f"tenant.via needs exactly one foreign key on {table}.{column}, but there are {len(candidates)}"
+            raise ConfigError(message, param="tenant", hint="name a foreign-key column, or set tenant = false")
+        links.append(candidates.pop())
         table = links[-1].parent
     check_tenant(catalog, table, via.column)
     return TenantPath(tuple(links), via.column)

@@ -31,8 +31,8 @@ class Monitor:
     def read(self, policies: Iterable[str]) -> dict[str, SweepBacklog | None]:
         """Return each policy's latest backlog, or None if the count failed or the first one is still running."""
         names, deadline = sorted(policies), time.monotonic() + WAIT_S
-        started = [self._start(name) for name in names if self._is_due(name)]
-        for thread in started:
+        threads = [self._start_refresh(name) for name in names if self._is_due(name)]
+        for thread in threads:
             thread.join(max(0, deadline - time.monotonic()))
         return {name: self._results.get(name) for name in names}
 
@@ -40,19 +40,19 @@ class Monitor:
         running = policy in self._threads and self._threads[policy].is_alive()
         return not running and time.monotonic() >= self._fresh_until.get(policy, 0)
 
-    def _start(self, policy: str) -> threading.Thread:
+    def _start_refresh(self, policy: str) -> threading.Thread:
         thread = threading.Thread(target=self._refresh, args=(policy,), name="redrive-sweep-metrics", daemon=True)
         thread.start()
         self._threads[policy] = thread
         return thread
 
     def _refresh(self, policy: str) -> None:
-        began = time.monotonic()
+        started_s = time.monotonic()
         try:
             self._results[policy] = self._count(policy)
         except Exception as exc:  # the policy's divide function can raise anything
             self._results.pop(policy, None)
             _log.warning("cannot count the overdue rows of %s: %s", policy, exc)
         else:
-            took = time.monotonic() - began
-            self._fresh_until[policy] = began + (REUSE * took if took > CHEAP_S else 0)
+            elapsed_s = time.monotonic() - started_s
+            self._fresh_until[policy] = started_s + (REUSE * elapsed_s if elapsed_s > CHEAP_S else 0)

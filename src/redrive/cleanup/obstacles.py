@@ -42,16 +42,16 @@ def obstacles(catalog: SchemaCatalog, rows: Rows) -> list[Problem]:
     changes = [(graph.root.table, "DELETE" if policy.deletes else "UPDATE")]
     changes += [(node.table, "DELETE") for node in graph.nodes[1:]]
     changes += [(link.table, "UPDATE") for link in graph.nullified]
-    problems = [problem for change in dict.fromkeys(changes) for problem in _interceptions(catalog, *change)]
-    updates = [*_own_update(graph), *(_reset(catalog, link) for link in graph.nullified)]
-    problems += [problem for update in updates for problem in _violations(catalog, graph, update)]
-    problems += _duplicates(catalog, graph)
-    if not any(stops for stops, _, _ in problems):
+    problems = [problem for change in dict.fromkeys(changes) for problem in _interception_problems(catalog, *change)]
+    updates = [*_swept_table_update(graph), *(_reset_update(catalog, link) for link in graph.nullified)]
+    problems += [problem for update in updates for problem in _constraint_problems(catalog, graph, update)]
+    problems += _unique_key_problems(catalog, graph)
+    if not any(is_fatal for is_fatal, _, _ in problems):
         problems += _rejected_statements(catalog.db, rows)
     return list(dict.fromkeys(problems))
 
 
-def _interceptions(catalog: SchemaCatalog, table: str, event: str) -> Iterator[Problem]:
+def _interception_problems(catalog: SchemaCatalog, table: str, event: str) -> Iterator[Problem]:
     """Report the publications, rules and triggers that prevent a DELETE or UPDATE."""
     db, verb = catalog.db, event.lower()
     parameters = {"name": quoted(table) if catalog.is_postgres else table, "event": event}
@@ -59,17 +59,23 @@ def _interceptions(catalog: SchemaCatalog, table: str, event: str) -> Iterator[P
         yield False, f"trigger {trigger} can refuse to {verb} rows of {table}", "exclude those rows with where"
     if not catalog.is_postgres:
         return
-    for rule, always in db.execute(statement("replacing_rules"), parameters).all():
+    for rule, is_unconditional in db.execute(statement("replacing_rules"), parameters).all():
         hint = "drop or disable the rule, or use a policy that does not change this table"
-        yield always, f"rule {rule} replaces {event} on {'' if always else 'some rows of '}{table}", hint
-    for part in catalog.parts(table):
-        published = statement("publication_without_identity"), parameters | {"name": quoted(part)}
-        if not catalog.is_partitioned(part) and (publication := db.scalar(*published)):
-            what = f"cannot {verb} rows of {part}: it is in publication {publication} but has no replica identity"
-            yield True, what, f"add a primary key, or run: ALTER TABLE {quoted(part)} REPLICA IDENTITY FULL"
+        yield (
+            is_unconditional,
+            f"rule {rule} replaces {event} on {'' if is_unconditional else 'some rows of '}{table}",
+            hint,
+        )
+    for partition in catalog.parts(table):
+        publication_query = statement("publication_without_identity"), parameters | {"name": quoted(partition)}
+        if not catalog.is_partitioned(partition) and (publication := db.scalar(*publication_query)):
+            message = (
+                f"cannot {verb} rows of {partition}: it is in publication {publication} but has no replica identity"
+            )
+            yield True, message, f"add a primary key, or run: ALTER TABLE {quoted(partition)} REPLICA IDENTITY FULL"
 
 
-def _own_update(graph: Graph) -> Iterator[_Update]:
+def _swept_table_update(graph: Graph) -> Iterator[_Update]:
     """Yield the update of the swept table, if the policy anonymises or soft-deletes."""
     policy, table = graph.policy, graph.table(graph.root.table)
 
@@ -86,7 +92,7 @@ def _own_update(graph: Graph) -> Iterator[_Update]:
         yield _Update(graph.root.table, {name: constant(name, 1)}, condition(policy.where), "soft_delete", fix)
 
 
-def _reset(catalog: SchemaCatalog, link: TableLink) -> _Update:
+def _reset_update(catalog: SchemaCatalog, link: TableLink) -> _Update:
     """Describe the update that an ON DELETE SET NULL or SET DEFAULT key makes."""
     db, (schema, table) = catalog.db, split_name(link.table)
     actions = {key.action for key in catalog.to(link.parent) if (key.table, key.columns) == (link.table, link.columns)}
@@ -96,9 +102,9 @@ def _reset(catalog: SchemaCatalog, link: TableLink) -> _Update:
         name: sa.literal_column(f"({defaults[name]})") if action == "SET DEFAULT" and defaults[name] else None
         for name in _reset_columns(catalog, link)
     }
-    referring = and_(*(sa.column(name).is_not(None) for name in link.columns))
+    has_reference = and_(*(sa.column(name).is_not(None) for name in link.columns))
     fix = f"change the constraint, or add {link.table} to the children of {link.parent} to delete its rows"
-    return _Update(link.table, values, referring, f"ON DELETE {action} from {link.parent}", fix)
+    return _Update(link.table, values, has_reference, f"ON DELETE {action} from {link.parent}", fix)
 
 
 def _reset_columns(catalog: SchemaCatalog, link: TableLink) -> list[str]:
@@ -109,38 +115,38 @@ def _reset_columns(catalog: SchemaCatalog, link: TableLink) -> list[str]:
     return subset[1].replace('"', "").split(", ") if subset else list(link.columns)
 
 
-def _violations(catalog: SchemaCatalog, graph: Graph, update: _Update) -> Iterator[Problem]:
+def _constraint_problems(catalog: SchemaCatalog, graph: Graph, update: _Update) -> Iterator[Problem]:
     """Report the NOT NULL and CHECK constraints that an update violates."""
     for name in sorted(catalog.required(update.table) & set(update.values)):
         if update.values[name] is None:
             yield True, f"{update.table}.{name} cannot be NULL, but {update.cause} clears it", update.fix
     schema, table = split_name(update.table)
     for check in sa.inspect(catalog.db).get_check_constraints(table, schema):
-        mentioned = set(re.findall(r"\w+", check["sqltext"].lower()))
-        columns = [name for name in catalog.columns(update.table) if name.lower() in mentioned]
+        mentioned_names = set(re.findall(r"\w+", check["sqltext"].lower()))
+        columns = [name for name in catalog.columns(update.table) if name.lower() in mentioned_names]
         if set(columns).isdisjoint(update.values):
             continue
-        sampled, violating = _evaluate(catalog.db, graph, update, columns, check["sqltext"])
+        sampled, violating = _count_violations(catalog.db, graph, update, columns, check["sqltext"])
         if violating:
             rows = "" if violating == sampled else "some rows of "
-            what = f"{update.cause} violates CHECK ({check['sqltext']}) on {rows}{update.table}"
-            yield violating == sampled, what, update.fix
+            message = f"{update.cause} violates CHECK ({check['sqltext']}) on {rows}{update.table}"
+            yield violating == sampled, message, update.fix
 
 
-def _evaluate(db: Connection, graph: Graph, update: _Update, columns: list[str], check: str) -> tuple[int, int]:
+def _count_violations(db: Connection, graph: Graph, update: _Update, columns: list[str], check: str) -> tuple[int, int]:
     """Apply an update to a copy of some rows. Return their number, and how many of them then violate ``check``."""
     table = graph.table(update.table)
     values = {name: update.values.get(name, table.c[name]) for name in columns}
     for name, value in values.items():
         if value is None:
             values[name] = sa.cast(sa.null(), table.c[name].type) if is_typed(table.c[name]) else sa.null()
-    changed = sa.select(*(value.label(name) for name, value in values.items() if value is not None))
+    updated_rows = sa.select(*(value.label(name) for name, value in values.items() if value is not None))
     if not set(columns) <= set(update.values):  # otherwise the result is the same for every row, even a future one
-        changed = changed.where(update.rows).limit(SAMPLE)
+        updated_rows = updated_rows.where(update.rows).limit(SAMPLE)
     counts = sa.select(sa.func.count(), sa.func.count().filter(sa.not_(condition(check))))
     try:
         with db.begin_nested():
-            sampled, violating = db.execute(counts.select_from(changed.subquery(table.name))).one()
+            sampled, violating = db.execute(counts.select_from(updated_rows.subquery(table.name))).one()
     except sa.exc.DBAPIError as exc:
         if in_the_way(exc):
             raise
@@ -148,16 +154,16 @@ def _evaluate(db: Connection, graph: Graph, update: _Update, columns: list[str],
     return sampled, violating
 
 
-def _duplicates(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
+def _unique_key_problems(catalog: SchemaCatalog, graph: Graph) -> Iterator[Problem]:
     """Report unique keys that cannot contain the same replacement value in many anonymised rows."""
     table, values = graph.root.table, dict(graph.policy.anonymise)
     for key in catalog.unique_keys(table) if values else ():
-        replaced = [name for name in key if name in values]
-        distinct = set(graph.key) <= set(key) - set(replaced)
-        if replaced and not distinct and all(values[name] is not None for name in replaced):
-            what = f"anonymise writes the same value to {table}.{', '.join(key)}, which is unique"
+        replaced_columns = [name for name in key if name in values]
+        stays_distinct = set(graph.key) <= set(key) - set(replaced_columns)
+        if replaced_columns and not stays_distinct and all(values[name] is not None for name in replaced_columns):
+            message = f"anonymise writes the same value to {table}.{', '.join(key)}, which is unique"
             hint = "set the column to NULL instead, or exclude the replacement value with a partial unique index"
-            yield set(key) <= {*replaced, graph.policy.tenant}, what, hint
+            yield set(key) <= {*replaced_columns, graph.policy.tenant}, message, hint
 
 
 def _rejected_statements(db: Connection, rows: Rows) -> Iterator[Problem]:

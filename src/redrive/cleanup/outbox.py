@@ -20,13 +20,13 @@ from redrive.cleanup.tables import own_time
 
 def add(db: Connection, origin: Mapping[str, str], job: AfterDelete, parts: Iterable[Part]) -> None:
     """Write one job for each deleted row of its table in ``parts``. ``origin`` has the policy, sweep and tenant."""
-    entry = secrets.token_hex(16)
-    deleted = (part for part in parts if part.layout.deleted and part.layout.table == job.table)
-    documents = (part.layout.document(row) for part in deleted for row in part.rows)
+    entry_id = secrets.token_hex(16)
+    deleted_parts = (part for part in parts if part.layout.deleted and part.layout.table == job.table)
+    documents = (part.layout.document(row) for part in deleted_parts for row in part.rows)
     payloads = {
-        f"{origin['sweep']}/{entry}/{number}": {name: document[name] for name in job.columns}
+        f"{origin['sweep']}/{entry_id}/{number}": {name: document[name] for name in job.columns}
         for number, document in enumerate(documents, 1)
     }
     if payloads:
         jobs = {"handler": job.handler, "jobs": len(payloads), "payloads": payloads}
-        db.execute(sa.insert(OUTBOX), {"id": entry, **origin, **jobs, "due_at": own_time(db)})
+        db.execute(sa.insert(OUTBOX), {"id": entry_id, **origin, **jobs, "due_at": own_time(db)})

@@ -35,15 +35,17 @@ class Ownership:
         self._catalog = catalog
         self._policy = policy
         self._has_holds = has_holds
-        self._declared = [(each, lineage) for each in (policy, *peers) for lineage in lineages(each.children)]
-        self._excluded: list[tuple[str, str]] = []
+        self._declared_lineages = [
+            (candidate, lineage) for candidate in (policy, *peers) for lineage in lineages(candidate.children)
+        ]
+        self._excluded_columns: list[tuple[str, str]] = []
         for name in policy.not_owned_by:
             table, _, column = name.rpartition(".")
             check_columns(catalog, table or policy.table, column)
-            self._excluded.append((table or policy.table, column))
+            self._excluded_columns.append((table or policy.table, column))
         self._links: dict[str, dict[TableLink, bool]] = {}
-        self._inherits: dict[str, bool] = {}
-        self._steps = 0
+        self._inherits_holds: dict[str, bool] = {}
+        self._step_count = 0
 
     def paths(self, node: Node) -> Iterator[tuple[OwnerStep, ...]]:
         """Yield each path from a node's table up to a table with holds.
@@ -51,41 +53,43 @@ class Ownership:
         The link by which the node was reached is left out, because the parent node is checked by itself.
         """
         for step in self._steps_from(node.table):
-            if step.recursive or not (node.path and self._same(step.links[0], node.path[-1])):
-                yield from self._extend((step,))
+            if step.recursive or not (node.path and self._is_same_link(step.links[0], node.path[-1])):
+                yield from self._extend_path((step,))
 
-    def _same(self, link: TableLink, other: TableLink) -> bool:
-        return set(link.pairs) == set(other.pairs) and link.parent in self._catalog.parts(other.parent)
+    def _is_same_link(self, link: TableLink, other_link: TableLink) -> bool:
+        return set(link.pairs) == set(other_link.pairs) and link.parent in self._catalog.parts(other_link.parent)
 
-    def _extend(self, path: tuple[OwnerStep, ...]) -> Iterator[tuple[OwnerStep, ...]]:
-        self._steps += 1
-        if self._steps > MAX_STEPS:
-            what = f"the rows that {self._policy.name} deletes or changes inherit legal holds by too many paths"
-            raise ConfigError(what, param="not_owned_by", hint="list references that are not ownership in not_owned_by")
-        last = path[-1]
-        if self._has_holds(last.parent):
+    def _extend_path(self, path: tuple[OwnerStep, ...]) -> Iterator[tuple[OwnerStep, ...]]:
+        self._step_count += 1
+        if self._step_count > MAX_STEPS:
+            message = f"the rows that {self._policy.name} deletes or changes inherit legal holds by too many paths"
+            raise ConfigError(
+                message, param="not_owned_by", hint="list references that are not ownership in not_owned_by"
+            )
+        last_step = path[-1]
+        if self._has_holds(last_step.parent):
             yield path
-        for step in self._steps_from(last.parent):
+        for step in self._steps_from(last_step.parent):
             if step.recursive:
-                if not last.recursive:
-                    yield from self._extend((*path, step))
+                if not last_step.recursive:
+                    yield from self._extend_path((*path, step))
             elif not self._closes_cycle(path, step):
-                yield from self._extend((*path, step))
+                yield from self._extend_path((*path, step))
 
     def _closes_cycle(self, path: tuple[OwnerStep, ...], step: OwnerStep) -> bool:
         """Return whether a step leads back to a table on the path, as a post's reference to its latest comment does.
 
         Raises :class:`ConfigError` if the cycle has only cascades and declared children, which can nest to any depth.
         """
-        links = [each.links[0] for each in (*path, step) if not each.recursive]
+        links = [path_step.links[0] for path_step in (*path, step) if not path_step.recursive]
         for position, link in enumerate(links):
             if self._catalog.overlap(link.table, step.parent):
                 cycle = links[position:]
                 if all(self._links_from(member.table)[member] for member in cycle):
                     names = ", ".join(f"{member.table}.{member.columns[0]}" for member in cycle)
-                    what = f"legal holds cannot be followed around the cycle of cascades and children {names}"
+                    message = f"legal holds cannot be followed around the cycle of cascades and children {names}"
                     hint = "list the reference that is not ownership in not_owned_by"
-                    raise ConfigError(what, param="not_owned_by", hint=hint)
+                    raise ConfigError(message, param="not_owned_by", hint=hint)
                 return True
         return False
 
@@ -97,12 +101,12 @@ class Ownership:
         return [*steps, OwnerStep(loops, recursive=True)] if loops else steps
 
     def _leads_to_holds(self, table: str) -> bool:
-        if table not in self._inherits:
+        if table not in self._inherits_holds:
             reached = [table]
             for name in reached:
                 reached += {link.parent for link in self._links_from(name)}.difference(reached)
-            self._inherits[table] = any(map(self._has_holds, reached))
-        return self._inherits[table]
+            self._inherits_holds[table] = any(map(self._has_holds, reached))
+        return self._inherits_holds[table]
 
     def _links_from(self, table: str) -> dict[TableLink, bool]:
         """Return the links from a table to its owners, and for each whether deleting the owner deletes the row."""
@@ -120,7 +124,7 @@ class Ownership:
 
     def _declared_links(self, table: str) -> Iterator[TableLink]:
         catalog = self._catalog
-        for policy, lineage in self._declared:
+        for policy, lineage in self._declared_lineages:
             if catalog.overlap(lineage[-1].table, table) and (
                 policy.database == self._policy.database
                 or all(has_columns(catalog.db, child.table, set(as_tuple(child.column))) for child in lineage)
@@ -129,5 +133,6 @@ class Ownership:
 
     def _is_excluded(self, link: TableLink) -> bool:
         return any(
-            column in link.columns and self._catalog.overlap(table, link.table) for table, column in self._excluded
+            column in link.columns and self._catalog.overlap(table, link.table)
+            for table, column in self._excluded_columns
         )

@@ -49,11 +49,11 @@ class Planner:
         """Return whether a valid index of all the table's rows begins with the columns."""
         if not self._catalog.is_postgres:
             return self._catalog.has_index(table, columns)
-        return any(index.valid and not index.partial for index in self._beginning_with(table, columns))
+        return any(index.valid and not index.partial for index in self._indexes_beginning_with(table, columns))
 
     def invalid_index(self, table: str, columns: Sequence[str]) -> str | None:
         """Return the name of an index that begins with the columns, but whose build failed or has not finished."""
-        indexes = self._beginning_with(table, columns) if self._catalog.is_postgres else []
+        indexes = self._indexes_beginning_with(table, columns) if self._catalog.is_postgres else []
         return next((index.name for index in indexes if not index.valid), None)
 
     def searches(self, table: str, query: Asked) -> dict[str, list[Search]]:
@@ -81,13 +81,13 @@ class Planner:
 
     def _sqlite_searches(self, table: str, query: Asked) -> list[Search]:
         db, searches = self._catalog.db, []
-        partial = db.scalars(statement("partial_indexes", "sqlite"), {"name": table}).all()
+        partial_indexes = db.scalars(statement("partial_indexes", "sqlite"), {"name": table}).all()
         for step in map(_SQLITE_STEP.fullmatch, explain(db, *query)):
-            if step and step["table"] == table and (step["terms"] or step["index"] in partial):
+            if step and step["table"] == table and (step["terms"] or step["index"] in partial_indexes):
                 searches.append(tuple(dict.fromkeys(re.findall(rf"({EXPRESSION}|\w+)[=<>]", step["terms"] or ""))))
         return searches
 
-    def _beginning_with(self, table: str, columns: Sequence[str]) -> list[Index]:
+    def _indexes_beginning_with(self, table: str, columns: Sequence[str]) -> list[Index]:
         return [index for index in self._postgres_indexes(table) if index.keys[: len(columns)] == tuple(columns)]
 
     def _postgres_indexes(self, table: str) -> list[Index]:

@@ -250,12 +250,12 @@ class RetentionPolicy:
     @property
     def source(self) -> HoldSource | None:
         """The policy's legal hold table (``holds``) as a :class:`HoldSource`, or None if it has none."""
-        return None if self.holds is None else _sources(self)[0]
+        return None if self.holds is None else _hold_sources(self)[0]
 
     @property
     def row_sources(self) -> tuple[HoldSource, ...]:
         """The hold sources that any policy declares on a table of this name."""
-        return (*_sources(self), *self.others)
+        return (*_hold_sources(self), *self.others)
 
     @property
     def child_sources(self) -> tuple[HoldSource, ...]:
@@ -280,7 +280,7 @@ class RetentionPolicy:
     @property
     def version(self) -> str:
         """A 12-character digest of the options that select rows. Recorded on receipts."""
-        return _version(self)
+        return _compute_version(self)
 
     @property
     def subject(self) -> str:
@@ -289,27 +289,27 @@ class RetentionPolicy:
         The table, its holds and the action come first, followed by the holds on children, separated by semicolons.
         The retention period is left out because it may be lengthened during a sweep.
         """
-        about = [self.table, ",".join(self.key_columns), str(self.tenant or "-"), _escaped(self.age), self.unit or "-"]
-        about += [f"holds {terms(holds)}" for holds in self.all_holds]
-        about += sorted(f"also {one.tenant} {terms(one.holds)}" for one in self.others)
+        parts = [self.table, ",".join(self.key_columns), str(self.tenant or "-"), _escaped(self.age), self.unit or "-"]
+        parts += [f"holds {terms(holds)}" for holds in self.all_holds]
+        parts += sorted(f"also {source.tenant} {terms(source.holds)}" for source in self.others)
         if self.where is not None:
-            about += ["where", _escaped(self.where)]
+            parts += ["where", _escaped(self.where)]
         if self.delete_unexpired:
-            about += ["delete_unexpired", *sorted(self.delete_unexpired)]
+            parts += ["delete_unexpired", *sorted(self.delete_unexpired)]
         if self.periods is not None:
-            about += ["periods", terms(self.periods)]
+            parts += ["periods", terms(self.periods)]
         if self.function is not None:
-            about.append("function")
+            parts.append("function")
         elif self.anonymise:
-            about += ["anonymise", *sorted(name for name, _ in self.anonymise)]
+            parts += ["anonymise", *sorted(name for name, _ in self.anonymise)]
         elif self.soft_delete is not None:
-            about += ["soft_delete", self.soft_delete]
+            parts += ["soft_delete", self.soft_delete]
         if self.archive_us is not None:
-            about += ["archive", str(self.archive_us)]
+            parts += ["archive", str(self.archive_us)]
         for job in self.after_delete:
-            about += ["after_delete", job.handler, job.table or "-", *job.columns]
-        held = {f"{one.table} {one.tenant} {terms(one.holds)}" for one in self.child_sources}
-        return "; ".join([" ".join(about), *sorted(held)])
+            parts += ["after_delete", job.handler, job.table or "-", *job.columns]
+        child_holds = {f"{source.table} {source.tenant} {terms(source.holds)}" for source in self.child_sources}
+        return "; ".join([" ".join(parts), *sorted(child_holds)])
 
     def may_do(self, subject: str) -> bool:
         """Return whether this policy may continue a sweep that began under the policy description ``subject``.
@@ -317,9 +317,12 @@ class RetentionPolicy:
         The descriptions must match, except that this policy may have additional legal holds on child tables. Terms that
         depend on the schema are left to :meth:`redrive.cleanup.graph.Graph.may_do`.
         """
-        (began, *held), (now, *known) = subject.split("; "), self.subject.split("; ")
-        held = [term for term in held if not term.startswith(REFLECTED)]
-        return now == began and set(held) <= set(known)
+        (stored_subject, *stored_holds), (current_subject, *current_holds) = (
+            subject.split("; "),
+            self.subject.split("; "),
+        )
+        stored_holds = [term for term in stored_holds if not term.startswith(REFLECTED)]
+        return current_subject == stored_subject and set(stored_holds) <= set(current_holds)
 
 
 def terms(options: Holds | RowHold | Tenants) -> str:
@@ -336,30 +339,31 @@ def with_shared_sources(policies: Mapping[str, RetentionPolicy]) -> dict[str, Re
 
     This fills in ``peers``, ``others`` and each child's ``sources``.
     """
-    alone = {name: _with_peers(policy, ()) for name, policy in policies.items()}
+    standalone = {name: _with_peers(policy, ()) for name, policy in policies.items()}
     return {
-        name: _with_peers(policy, tuple(peer for other, peer in alone.items() if other != name))
-        for name, policy in alone.items()
+        name: _with_peers(policy, tuple(peer for peer_name, peer in standalone.items() if peer_name != name))
+        for name, policy in standalone.items()
     }
 
 
 def _with_peers(policy: RetentionPolicy, peers: tuple[RetentionPolicy, ...]) -> RetentionPolicy:
-    def shared(table: str) -> tuple[HoldSource, ...]:
-        found = dict.fromkeys(
+    def shared_sources(table: str) -> tuple[HoldSource, ...]:
+        peer_sources = dict.fromkeys(
             replace(source, elsewhere=peer.database != policy.database)
             for peer in peers
             if last_name(peer.table) == last_name(table)
-            for source in _sources(peer)
+            for source in _hold_sources(peer)
         )
-        return tuple(source for source in found if replace(source, elsewhere=False) not in _sources(policy))
+        return tuple(source for source in peer_sources if replace(source, elsewhere=False) not in _hold_sources(policy))
 
-    children = tuple(replace(child, sources=shared(child.table)) for child in policy.children)
-    return replace(policy, peers=peers, others=shared(policy.table), children=children)
+    children = tuple(replace(child, sources=shared_sources(child.table)) for child in policy.children)
+    return replace(policy, peers=peers, others=shared_sources(policy.table), children=children)
 
 
-def _sources(policy: RetentionPolicy) -> list[HoldSource]:
+def _hold_sources(policy: RetentionPolicy) -> list[HoldSource]:
     return [
-        HoldSource(policy.table, policy.key, policy.tenant, policy.age, policy.unit, one) for one in policy.all_holds
+        HoldSource(policy.table, policy.key, policy.tenant, policy.age, policy.unit, holds)
+        for holds in policy.all_holds
     ]
 
 
@@ -380,27 +384,31 @@ _OMITTED_IF_UNSET: Final = frozenset(
 
 
 @lru_cache
-def _version(policy: RetentionPolicy) -> str:
+def _compute_version(policy: RetentionPolicy) -> str:
     """Compute a policy's version.
 
     Receipts store it, so the hashed document must be identical in every release: a new option appears only when it is
     set, and a shared hold source is encoded as a policy without a name.
     """
 
-    def document(one: RetentionPolicy) -> dict[str, Any]:
-        return asdict(one, dict_factory=lambda pairs: {k: v for k, v in pairs if v or k not in _OMITTED_IF_UNSET})
+    def to_dict(source_policy: RetentionPolicy) -> dict[str, Any]:
+        return asdict(
+            source_policy, dict_factory=lambda pairs: {k: v for k, v in pairs if v or k not in _OMITTED_IF_UNSET}
+        )
 
-    fields = document(replace(policy, function=None, divide=None, max_share=None, peers=()))
-    hashed = {name: value for name, value in fields.items() if name not in _UNVERSIONED}
-    hashed["function"] = None if policy.function is None else getattr(policy.function, "__qualname__", "function")
+    fields = to_dict(replace(policy, function=None, divide=None, max_share=None, peers=()))
+    hashed_fields = {name: value for name, value in fields.items() if name not in _UNVERSIONED}
+    hashed_fields["function"] = (
+        None if policy.function is None else getattr(policy.function, "__qualname__", "function")
+    )
     if policy.periods is not None:
-        hashed["tenants"] = fields["tenants"]
-    nameless = document(RetentionPolicy("", "", "", "", 0, None))
-    hashed["elsewhere"] = False
-    hashed["others"] = [nameless | source for source in fields["others"]]
-    hashed["children"] = [
+        hashed_fields["tenants"] = fields["tenants"]
+    blank_policy = to_dict(RetentionPolicy("", "", "", "", 0, None))
+    hashed_fields["elsewhere"] = False
+    hashed_fields["others"] = [blank_policy | source for source in fields["others"]]
+    hashed_fields["children"] = [
         {name: value for name, value in child.items() if value and name != "sources"}
-        | {"policies": [nameless | source for source in child["sources"]]}
+        | {"policies": [blank_policy | source for source in child["sources"]]}
         for child in fields["children"]
     ]
-    return hashlib.sha256(canonical_json(hashed)).hexdigest()[:12]
+    return hashlib.sha256(canonical_json(hashed_fields)).hexdigest()[:12]

@@ -22,7 +22,7 @@ _TYPE_NAME: Final = (
     r"|(.*_)?(entity|object|resource|record|target|owner|parent|ref)_?(type|kind|class)"
 )
 _TYPE_VALUE: Final = re.compile(r"[A-Za-z_][\w.:\\]{0,99}")
-_ID: Final = r"_?(id|uuid|pk|key)$"
+_ID_SUFFIX: Final = r"_?(id|uuid|pk|key)$"
 
 
 class TypeColumn(NamedTuple):
@@ -40,48 +40,50 @@ def polymorphic_problems(catalog: SchemaCatalog, rows: Rows) -> Iterator[Problem
         if link.enforced or where == "true":
             continue
         # A column such as tenant_id, which both tables have, only qualifies a composite reference.
-        identifying = [own for own, referred in link.pairs if own != referred]
-        for column in _unconstrained(catalog, link.table, link.parent):
-            candidates = type_columns(catalog, link.table, link.parent) if column in identifying else []
-            if candidates and not any(kind.name.lower() in where or kind.name in link.columns for kind in candidates):
+        identifying_columns = [child_column for child_column, referred in link.pairs if child_column != referred]
+        for column in _unconstrained_columns(catalog, link.table, link.parent):
+            candidates = type_columns(catalog, link.table, link.parent) if column in identifying_columns else []
+            if candidates and not any(
+                candidate.name.lower() in where or candidate.name in link.columns for candidate in candidates
+            ):
                 name, value = candidates[0]
-                what = f"{link.table}.{column} looks polymorphic: rows with any {name} would be deleted"
+                message = f"{link.table}.{column} looks polymorphic: rows with any {name} would be deleted"
                 hint = f"""add where = "{name} = '{value or "..."}'" to the child"""
-                yield True, what, f'{hint}, or where = "true" if all rows refer to {link.parent}'
+                yield True, message, f'{hint}, or where = "true" if all rows refer to {link.parent}'
 
 
 def polymorphic_references(catalog: SchemaCatalog, table: str, parent: str) -> Iterator[tuple[str, TypeColumn]]:
     """Yield each ID column of a table that may refer to ``parent``, with the type column that names ``parent``."""
-    ids = named(_unconstrained(catalog, table, parent), rf".+{_ID}")
-    for kind in type_columns(catalog, table, parent) if ids else ():
-        if kind.value is not None:
-            paired = [name for name in ids if catalog.type_column(table, name) == kind.name]
-            yield from ((name, kind) for name in paired or ids)
+    ids = named(_unconstrained_columns(catalog, table, parent), rf".+{_ID_SUFFIX}")
+    for type_column in type_columns(catalog, table, parent) if ids else ():
+        if type_column.value is not None:
+            paired_ids = [name for name in ids if catalog.type_column(table, name) == type_column.name]
+            yield from ((name, type_column) for name in paired_ids or ids)
 
 
 def type_columns(catalog: SchemaCatalog, table: str, parent: str) -> list[TypeColumn]:
     """Return the columns whose values name tables, followed by those that are only named like a type column."""
     tables = {singular(name) for name in sa.inspect(catalog.db).get_table_names(split_name(parent)[0])}
-    own, columns = singular(split_name(parent)[1]), {}
-    for name, values in _sample(catalog, table).items():
-        value = next((value for value in values if own in _stems(value)), None)
-        naming_tables = sum(not tables.isdisjoint(_stems(value)) for value in values)
-        if (value or naming_tables > 1) and 2 * naming_tables >= len(values):
+    parent_stem, columns = singular(split_name(parent)[1]), {}
+    for name, values in _sample_text_columns(catalog, table).items():
+        value = next((value for value in values if parent_stem in _stems(value)), None)
+        table_name_count = sum(not tables.isdisjoint(_stems(value)) for value in values)
+        if (value or table_name_count > 1) and 2 * table_name_count >= len(values):
             columns[name] = TypeColumn(name, value)
     for name in named(catalog.columns(table), _TYPE_NAME):
         columns.setdefault(name, TypeColumn(name, None))
     return list(columns.values())
 
 
-def _unconstrained(catalog: SchemaCatalog, table: str, parent: str) -> list[str]:
+def _unconstrained_columns(catalog: SchemaCatalog, table: str, parent: str) -> list[str]:
     """Return the columns that have no foreign key, and that are not named after ``parent`` as ``note_id`` is."""
     constrained = {name for key in catalog.of(table) for name in key.columns}
-    own = singular(split_name(parent)[1])
-    stems = {name: singular(re.sub(_ID, "", snake(name))) for name in catalog.columns(table)}
+    parent_stem = singular(split_name(parent)[1])
+    stems = {name: singular(re.sub(_ID_SUFFIX, "", snake(name))) for name in catalog.columns(table)}
     return [
         name
         for name, stem in stems.items()
-        if name not in constrained and not (stem and (own.endswith(stem) or stem.endswith(own)))
+        if name not in constrained and not (stem and (parent_stem.endswith(stem) or stem.endswith(parent_stem)))
     ]
 
 
@@ -90,9 +92,9 @@ def _stems(value: str) -> set[str]:
     return {singular(value), singular(re.split(r"[.:\\]", value)[-1])}
 
 
-def _sample(catalog: SchemaCatalog, table: str) -> dict[str, list[str]]:
+def _sample_text_columns(catalog: SchemaCatalog, table: str) -> dict[str, list[str]]:
     """Return the distinct values of each text column that contains nothing but identifiers."""
-    names = [name for name, kind in catalog.columns(table).items() if isinstance(kind, sa.String)]
+    names = [name for name, column_type in catalog.columns(table).items() if isinstance(column_type, sa.String)]
     columns = table_of(table, dict.fromkeys(names, sa.Text())).c
     query = sa.select(*(sa.func.substr(sa.cast(column, sa.Text()), 1, 101) for column in columns)).limit(SAMPLE)
     try:

@@ -33,57 +33,63 @@ def erase_earlier(target: SweptDatabase, policy: str, due_at: int) -> None:
     A partition normally erases its own when it finishes. This covers partitions that an earlier release finished, and
     those that were cancelled, disabled or failed and whose rows a later sweep has removed.
     """
-    part = PARTITION.c
+    columns = PARTITION.c
     unmarked = sa.exists().where(
-        part.sweep == SWEEP.c.sweep, part.number == 1, part.bounds[ERASED].as_string().is_(None)
+        columns.sweep == SWEEP.c.sweep, columns.number == 1, columns.bounds[ERASED].as_string().is_(None)
     )
     try:
         with target.reading() as db:
-            earlier = sa.select(SWEEP).where(SWEEP.c.policy == policy, SWEEP.c.due_at < due_at, unmarked)
-            sweeps = db.execute(earlier).all()
-            complete = latest_complete(db, policy) if sweeps else None
+            earlier_query = sa.select(SWEEP).where(SWEEP.c.policy == policy, SWEEP.c.due_at < due_at, unmarked)
+            sweeps = db.execute(earlier_query).all()
+            last_complete = latest_complete(db, policy) if sweeps else None
         for sweep in sweeps:
-            _erase(target, sweep, is_obsolete=complete is not None and complete.due_at > sweep.due_at)
+            _erase_positions(
+                target, sweep, is_obsolete=last_complete is not None and last_complete.due_at > sweep.due_at
+            )
     except sa.exc.DBAPIError as exc:
         _log.warning("cannot erase row keys from earlier sweeps of %s: %s", policy, error_summary(exc))
 
 
-def _erase(target: SweptDatabase, sweep: Any, *, is_obsolete: bool) -> None:
+def _erase_positions(target: SweptDatabase, sweep: Any, *, is_obsolete: bool) -> None:
     """Erase the positions of a sweep's finished partitions and, if it ``is_obsolete``, of its stopped ones."""
-    part = PARTITION.c
-    erasable: Any = part.result.not_in(RESUMABLE)
+    columns = PARTITION.c
+    erasable: Any = columns.result.not_in(RESUMABLE)
     if is_obsolete:
-        has_stopped = part.result.is_not(None) | part.problem.is_not(None)
+        has_stopped = columns.result.is_not(None) | columns.problem.is_not(None)
         erasable = has_stopped if sweep.cancelled_at is None else sa.true()
-    page = sa.select(PARTITION).where(part.sweep == sweep.sweep, erasable, _HAS_POSITION).order_by(part.number)
-    last = 0
+    page_query = (
+        sa.select(PARTITION).where(columns.sweep == sweep.sweep, erasable, _HAS_POSITION).order_by(columns.number)
+    )
+    last_number = 0
     while True:
         with target.writing() as db:
-            partitions = db.execute(page.where(part.number > last).limit(PAGE).with_for_update()).all()
+            partitions = db.execute(page_query.where(columns.number > last_number).limit(PAGE).with_for_update()).all()
             for partition in partitions:
                 bounds = without_positions(partition.bounds)
                 if partition.result in (None, *RESUMABLE) and bounds != partition.bounds:
                     bounds["until_at"] = 0  # now covers no rows; without bounds it would overlap its neighbours
-                _update(db, partition, bounds=bounds, cursor=None)
+                _update_partition(db, partition, bounds=bounds, cursor=None)
             if len(partitions) < PAGE:
                 _mark_if_erased(db, sweep.sweep, is_obsolete=is_obsolete)
                 return
-        last = partitions[-1].number
+        last_number = partitions[-1].number
 
 
 def _mark_if_erased(db: Connection, sweep_id: str, *, is_obsolete: bool) -> None:
     """Mark a sweep that has no positions and lists no more partitions."""
     admit_alone(db, sweep_id)
-    part, this_sweep = PARTITION.c, SWEEP.c.sweep == sweep_id
+    columns, this_sweep = PARTITION.c, SWEEP.c.sweep == sweep_id
     sweep = db.execute(sa.select(SWEEP).where(this_sweep)).one()
     if sweep.admitted_at is None and not (is_obsolete and sweep.cancelled_at is not None):
         return
     if isinstance(sweep.listed, list) and sweep.listed[1] is not None:  # cancelled while it was dividing a tenant
         db.execute(sa.update(SWEEP).where(this_sweep).values(listed=[sweep.listed[0], None]))
-    if not db.scalar(sa.select(sa.exists().where(part.sweep == sweep_id, _HAS_POSITION))):
-        first = db.execute(sa.select(PARTITION).where(part.sweep == sweep_id, part.number == 1).with_for_update()).one()
-        _update(db, first, bounds={**first.bounds, ERASED: True})
+    if not db.scalar(sa.select(sa.exists().where(columns.sweep == sweep_id, _HAS_POSITION))):
+        first_partition = db.execute(
+            sa.select(PARTITION).where(columns.sweep == sweep_id, columns.number == 1).with_for_update()
+        ).one()
+        _update_partition(db, first_partition, bounds={**first_partition.bounds, ERASED: True})
 
 
-def _update(db: Connection, partition: Any, **values: Mapping[str, Any] | None) -> None:
+def _update_partition(db: Connection, partition: Any, **values: Mapping[str, Any] | None) -> None:
     db.execute(sa.update(PARTITION).where(PARTITION.c.delivery == partition.delivery).values(**values))

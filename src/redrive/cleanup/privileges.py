@@ -28,14 +28,14 @@ def missing(db: Connection, needs: Iterable[RequiredPrivilege]) -> list[Problem]
     """Return one problem for each missing privilege, with its GRANT statement as the hint."""
     if db.dialect.name != "postgresql":
         return []
-    found: dict[str, Problem] = {}
+    problems: dict[str, Problem] = {}
     for need in dict.fromkeys(needs):
         schema, table = split_name(need.table)
         parameters = {"schema": schema, "table": table, "privilege": need.privilege, "columns": list(need.columns)}
         for privilege, role in db.execute(statement("missing_grants"), parameters):
-            what = f"role {role} needs {privilege} to {need.purpose}"
-            found.setdefault(privilege, (True, what, f"GRANT {privilege} TO {role}"))
-    return list(found.values())
+            message = f"role {role} needs {privilege} to {need.purpose}"
+            problems.setdefault(privilege, (True, message, f"GRANT {privilege} TO {role}"))
+    return list(problems.values())
 
 
 def to_resolve(owner: RetentionPolicy | Child) -> Iterator[RequiredPrivilege]:
@@ -55,7 +55,8 @@ def to_count(graph: Graph) -> Iterator[RequiredPrivilege]:
         columns = node.path[-1].columns if node.path else (*graph.key, *policy.age_columns)
         yield RequiredPrivilege(node.table, "SELECT", "find expired rows", columns)
         yield from (
-            RequiredPrivilege(one.link.table, "SELECT", "find references", one.link.columns) for one in node.references
+            RequiredPrivilege(reference.link.table, "SELECT", "find references", reference.link.columns)
+            for reference in node.references
         )
         for path in graph.tenant_paths(node):
             yield from (

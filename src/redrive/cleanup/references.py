@@ -61,9 +61,9 @@ class SchemaCatalog:
         self._inspector = sa.inspect(db)
         self._names: dict[str, str] = {}
         inheritance = db.execute(statement("inheritance")).all() if self.is_postgres else []
-        self._heirs: dict[str, list[str]] = {}
-        for heir, parent, _ in inheritance:
-            self._heirs.setdefault(_unquoted(parent), []).append(_unquoted(heir))
+        self._child_tables: dict[str, list[str]] = {}
+        for child, parent, _ in inheritance:
+            self._child_tables.setdefault(_unquoted(parent), []).append(_unquoted(child))
         self._partitioned = {_unquoted(parent) for _, parent, partitioned in inheritance if partitioned}
 
     # Tables
@@ -74,7 +74,7 @@ class SchemaCatalog:
             if self.is_postgres:
                 name = _unquoted(self.db.execute(statement("known_as"), {"name": quoted(table)}).scalar_one())
             else:
-                name = _spelled(split_name(table)[1], self._inspector.get_table_names())
+                name = _match_case(split_name(table)[1], self._inspector.get_table_names())
             self._names[table] = name
         return self._names[table]
 
@@ -88,9 +88,9 @@ class SchemaCatalog:
         """Return the type of an expression over a table's columns, or NullType unless it is a time or an integer."""
         key = self.known_as(table), sql
         if key not in self.expression_types:
-            nothing = sa.select(expression(sql)).select_from(table_of(table, {})).limit(0).scalar_subquery()
+            empty_query = sa.select(expression(sql)).select_from(table_of(table, {})).limit(0).scalar_subquery()
             # coalesce with NULL reduces a domain to its base type.
-            query = sa.select(sa.cast(sa.func.pg_typeof(sa.func.coalesce(nothing, sa.null())), TEXT))
+            query = sa.select(sa.cast(sa.func.pg_typeof(sa.func.coalesce(empty_query, sa.null())), TEXT))
             name = self.db.execute(query).scalar_one() if self.is_postgres else ""
             self.expression_types[key] = _EXPRESSION_TYPES.get(name, NullType())
         return self.expression_types[key]
@@ -98,7 +98,7 @@ class SchemaCatalog:
     def required(self, table: str) -> set[str]:
         """Return the NOT NULL columns."""
         schema, name = split_name(table)
-        return {one["name"] for one in self._inspector.get_columns(name, schema) if not one["nullable"]}
+        return {column["name"] for column in self._inspector.get_columns(name, schema) if not column["nullable"]}
 
     def type_column(self, table: str, column: str) -> str | None:
         """Return the column that makes a reference polymorphic, such as ``record_type`` for ``record_id``."""
@@ -108,15 +108,15 @@ class SchemaCatalog:
             pattern += rf"|{re.escape(stem.removesuffix('object'))}((content)?type|ct)(id)?"
         if stem in ("object", "record", "row", "entity"):
             pattern += "|contenttype(id)?|(table|model)(name)?"
-        found = (name for name in self.columns(table) if re.fullmatch(pattern, name.lower().replace("_", "")))
-        return next(found, None) if stem else None
+        matches = (name for name in self.columns(table) if re.fullmatch(pattern, name.lower().replace("_", "")))
+        return next(matches, None) if stem else None
 
     def parts(self, table: str) -> list[str]:
         """Return a table and all its partitions and inheriting tables."""
-        found = [self.known_as(table)]
-        for name in found:
-            found.extend(self._heirs.get(name, ()))
-        return found
+        tables = [self.known_as(table)]
+        for name in tables:
+            tables.extend(self._child_tables.get(name, ()))
+        return tables
 
     def is_partitioned(self, table: str) -> bool:
         """Return whether a table has partitions."""
@@ -124,7 +124,7 @@ class SchemaCatalog:
 
     def partition_of(self, table: str) -> list[str]:
         """Return the partitioned tables that contain this one."""
-        return [whole for whole in sorted(self._partitioned) if self.known_as(table) in self.parts(whole)[1:]]
+        return [parent for parent in sorted(self._partitioned) if self.known_as(table) in self.parts(parent)[1:]]
 
     def overlap(self, one: str, other: str) -> bool:
         """Return whether two names can reach the same rows."""
@@ -133,12 +133,14 @@ class SchemaCatalog:
     def is_view_of(self, view: str, table: str) -> bool:
         """Return whether ``view`` is a view whose definition mentions the table, directly or through other views."""
         schema, name = split_name(view)
-        views = {one.lower(): one for one in self._inspector.get_view_names(schema)}
+        views = {view_name.lower(): view_name for view_name in self._inspector.get_view_names(schema)}
         words = {name.lower()} & set(views)
         while pending := words & set(views):
             definition = self._inspector.get_view_definition(views.pop(pending.pop()), schema)
             words.update(re.findall(r"\w+", definition.lower()))
-        return bool(words) and any(last_name(one) in words for one in (*self.parts(table), *self.partition_of(table)))
+        return bool(words) and any(
+            last_name(table_name) in words for table_name in (*self.parts(table), *self.partition_of(table))
+        )
 
     # Indexes
 
@@ -151,7 +153,7 @@ class SchemaCatalog:
         """Return the unique keys, starting with the primary key."""
         if self.is_postgres:
             return [tuple(key) for key in self.db.scalars(statement("unique_keys"), {"name": quoted(table)})]
-        return [columns for columns, unique in self._indexes(table) if unique and columns and all(columns)]
+        return [columns for columns, unique in self._list_indexes(table) if unique and columns and all(columns)]
 
     def is_unique(self, table: str, columns: Sequence[str]) -> bool:
         """Return whether the database guarantees that the columns identify one row."""
@@ -159,33 +161,33 @@ class SchemaCatalog:
 
     def has_index(self, table: str, columns: Sequence[str]) -> bool:
         """Return whether an index begins with the columns, on the table or on each of its partitions."""
-        if any(found[: len(columns)] == tuple(columns) for found, _ in self._indexes(table)):
+        if any(index_columns[: len(columns)] == tuple(columns) for index_columns, _ in self._list_indexes(table)):
             return True
-        partitions = self._heirs.get(self.known_as(table), ())
-        return self.is_partitioned(table) and all(self.has_index(one, columns) for one in partitions)
+        partitions = self._child_tables.get(self.known_as(table), ())
+        return self.is_partitioned(table) and all(self.has_index(partition, columns) for partition in partitions)
 
-    def _indexes(self, table: str) -> list[tuple[tuple[str, ...], bool]]:
+    def _list_indexes(self, table: str) -> list[tuple[tuple[str, ...], bool]]:
         """Return the columns and uniqueness of each complete index. An expression appears as an empty name."""
         schema, name = split_name(table)
-        found = [(self.primary_key(table), True)]
+        primary_index = [(self.primary_key(table), True)]
         if self.is_postgres:
-            return found + [
+            return primary_index + [
                 (tuple(column or "" for column in index["column_names"]), index["unique"])
                 for index in self._inspector.get_indexes(name, schema)
                 if "postgresql_where" not in index.get("dialect_options", {})
             ]
         rows = self.db.execute(statement("index_columns", "sqlite"), {"name": name}).all()
         indexes = groupby(rows, key=lambda row: (row[0], row[1]))
-        return found + [(tuple(row[2] or "" for row in group), bool(unique)) for (_, unique), group in indexes]
+        return primary_index + [(tuple(row[2] or "" for row in group), bool(unique)) for (_, unique), group in indexes]
 
     # Foreign keys
 
     def to(self, table: str) -> list[ForeignKey]:
         """Return the foreign keys that refer to a table or to one of its partitions."""
         parts = self.parts(table)
-        found = [self._normalised(key) for key in self._foreign_keys if key.to in parts]
+        keys = [self._normalised(key) for key in self._foreign_keys if key.to in parts]
         # PostgreSQL repeats a foreign key for each partition of the table that it refers to.
-        return [key for key in found if key.to == parts[0] or replace(key, to=parts[0]) not in found]
+        return [key for key in keys if key.to == parts[0] or replace(key, to=parts[0]) not in keys]
 
     def resets(self, key: ForeignKey) -> bool:
         """Return whether deleting a referred row resets the key's columns, so that the referring row stays."""
@@ -195,25 +197,25 @@ class SchemaCatalog:
     def of(self, table: str) -> list[ForeignKey]:
         """Return the foreign keys that apply to rows of a table, including those declared on single partitions."""
         tables = {*self.parts(table), *self.partition_of(table)}
-        found = [self._normalised(key) for key in self._foreign_keys if key.table in tables]
-        return [key for key in found if not any(replace(key, to=whole) in found for whole in self.partition_of(key.to))]
+        keys = [self._normalised(key) for key in self._foreign_keys if key.table in tables]
+        return [key for key in keys if not any(replace(key, to=parent) in keys for parent in self.partition_of(key.to))]
 
     @cached_property
     def _foreign_keys(self) -> list[ForeignKey]:
-        found = []
+        keys = []
         rows = self.db.execute(statement("foreign_keys", dialect_of(self.db))).all()
         for (table, _), pairs in groupby(rows, key=lambda row: (row[0], row[1])):
-            _, _, own, to, referred, action, deferred = zip(*pairs, strict=True)
-            parent = _unquoted(to[0]) if self.is_postgres else self.known_as(to[0])
+            _, _, columns, parents, referred, action, deferred = zip(*pairs, strict=True)
+            parent = _unquoted(parents[0]) if self.is_postgres else self.known_as(parents[0])
             if self.is_postgres or (all(referred) and self._inspector.has_table(parent)):
-                found.append(ForeignKey(_unquoted(table), own, parent, referred, action[0], bool(deferred[0])))
-        return found
+                keys.append(ForeignKey(_unquoted(table), columns, parent, referred, action[0], bool(deferred[0])))
+        return keys
 
     def _normalised(self, key: ForeignKey) -> ForeignKey:
         """Correct the case of the referred columns, which SQLite reports as they were typed."""
         if self.is_postgres:
             return key
-        return replace(key, referred=tuple(_spelled(name, list(self.columns(key.to))) for name in key.referred))
+        return replace(key, referred=tuple(_match_case(name, list(self.columns(key.to))) for name in key.referred))
 
 
 def read_cascades(db: Connection, tables: Sequence[str] | None = None) -> frozenset[tuple[str, str]]:
@@ -223,8 +225,8 @@ def read_cascades(db: Connection, tables: Sequence[str] | None = None) -> frozen
     return frozenset(map(tuple, db.execute(statement("cascades", dialect), {"tables": names})))
 
 
-def _spelled(name: str, known: Sequence[str]) -> str:
-    return next((one for one in known if one.lower() == name.lower()), name)
+def _match_case(name: str, actual_names: Sequence[str]) -> str:
+    return next((actual_name for actual_name in actual_names if actual_name.lower() == name.lower()), name)
 
 
 def _unquoted(name: str) -> str:

@@ -42,8 +42,8 @@ class RejectedRows:
 
     def stored_in(self, bounds: Mapping[str, Any]) -> dict[str, Any]:
         """Return a partition's bounds with these rejections."""
-        others = {name: value for name, value in bounds.items() if name != "rejections"}
-        return others if self == RejectedRows() else {**others, "rejections": asdict(self)}
+        other_bounds = {name: value for name, value in bounds.items() if name != "rejections"}
+        return other_bounds if self == RejectedRows() else {**other_bounds, "rejections": asdict(self)}
 
     def plus(self, cause: str) -> RejectedRows:
         """Count one more rejected row."""
@@ -59,15 +59,15 @@ class RejectedRows:
         """Return the partition's problem for the sweep report."""
         rows = "1 row" if self.count == 1 else f"{self.count:,} rows"
         action = "deleted" if policy.deletes else "updated"
-        stopped = f"; stopped after {self.consecutive} consecutive rejections" if self.exhausted else ""
-        return f"{rows} of {policy.table} could not be {action}: {'; '.join(self.causes)}{stopped}"
+        stop_note = f"; stopped after {self.consecutive} consecutive rejections" if self.exhausted else ""
+        return f"{rows} of {policy.table} could not be {action}: {'; '.join(self.causes)}{stop_note}"
 
 
 class Bisection:
     """Limits the size of a partition's batches to find a rejected row, and lifts the limit gradually afterwards."""
 
     def __init__(self) -> None:
-        self._suspects = 0  # one of this many next rows is rejected
+        self._suspect_count = 0  # one of this many next rows is rejected
         self._limit: int | None = None
 
     def limit(self, size: int) -> int:
@@ -76,13 +76,13 @@ class Bisection:
 
     def rejected(self, size: int) -> None:
         """Record that a batch was rolled back."""
-        self._suspects, self._limit = size, max(1, size // 2)
+        self._suspect_count, self._limit = size, max(1, size // 2)
 
     def committed(self, size: int, *, skipped: bool) -> None:
         """Record that a batch was committed, or that it ``skipped`` the rejected row."""
         if self._limit is not None:
-            self._suspects = 0 if skipped else max(0, self._suspects - size)
-            self._limit = 1 if skipped else max(1, self._suspects // 2) if self._suspects else 2 * size
+            self._suspect_count = 0 if skipped else max(0, self._suspect_count - size)
+            self._limit = 1 if skipped else max(1, self._suspect_count // 2) if self._suspect_count else 2 * size
 
 
 def rejection_in(exc: BaseException | None) -> sa.exc.DBAPIError | None:
@@ -124,8 +124,8 @@ def cause_of(db: Connection, rows: Rows, exc: sa.exc.DBAPIError) -> str:
         detail = f" ({error})" if matches else ""
         matches = matches or triggers
     else:
-        outermost = (error.diag.context or "").rpartition("\n")[2].replace('"', "").replace(".", " ")
-        matches = [trigger for trigger in triggers if f" {trigger.source}(" in outermost]
+        outermost_frame = (error.diag.context or "").rpartition("\n")[2].replace('"', "").replace(".", " ")
+        matches = [trigger for trigger in triggers if f" {trigger.source}(" in outermost_frame]
         detail = f" ({error.diag.constraint_name or f'SQLSTATE {error.sqlstate}'})"
     # Several tables may share a trigger function or a message.
     tables = {last_name(node.table) for node in rows.graph.nodes}

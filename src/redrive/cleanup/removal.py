@@ -85,7 +85,7 @@ def _remove(
     if rows.graph.is_postgres and not rows.graph.single_statement:
         for lock in rows.locks:
             acquire(db, lock, rows.parameters(scope, keys))
-        keys = _keys(db, rows.still(scope, keys=keys))
+        keys = _fetch_keys(db, rows.still(scope, keys=keys))
     if policy.function is not None and keys:
         with keeping_locks(db):
             policy.function(db, keys)
@@ -97,7 +97,7 @@ def _remove(
         if archiver is not None:
             archiver.finish(len(keys))
         if not policy.deletes and keys:
-            restored = set(_keys(db, rows.there(scope, keys=keys)))  # by one of the application's triggers
+            restored = set(_fetch_keys(db, rows.there(scope, keys=keys)))  # by one of the application's triggers
             keys = [key for key in keys if key not in restored]
     return RemovedRows(len(found), list(found[-1]), len(keys), keyed_digest(secret, keys), children)
 
@@ -115,37 +115,39 @@ def _remove_with_children(
         with db.begin_nested() as savepoint:
             parameters = rows.parameters(scope, keys)
             deletions = zip(rows.graph.deletion_order, rows.child_deletions, strict=True)
-            children = sum(_delete(db, node, deletion, parameters, archiver) for node, deletion in deletions)
-            removed = _remove_roots(db, rows, scope, keys, archiver)
-            if len(removed) >= len(keys):
-                return removed, children
+            child_count = sum(_delete_rows(db, node, deletion, parameters, archiver) for node, deletion in deletions)
+            removed_keys = _remove_roots(db, rows, scope, keys, archiver)
+            if len(removed_keys) >= len(keys):
+                return removed_keys, child_count
             savepoint.rollback()
-        keys = removed
+        keys = removed_keys
     return [], 0
 
 
 def _remove_roots(db: Connection, rows: Rows, scope: Scope, keys: list[Key], archiver: Archiver | None) -> list[Key]:
     action, parameters = rows.remove(scope, keys=keys)
     if archiver is None:
-        return _keys(db, (action, parameters))
+        return _fetch_keys(db, (action, parameters))
     if rows.graph.single_statement:  # the rows are not locked, so an update may have placed a hold on them since
         action = action.where(*rows.conditions.unflagged(rows.graph.root, action.table))
     return archiver.delete(rows.graph.root, action, parameters)
 
 
-def _delete(db: Connection, node: Node, deletion: Any, parameters: dict[str, Any], archiver: Archiver | None) -> int:
+def _delete_rows(
+    db: Connection, node: Node, deletion: Any, parameters: dict[str, Any], archiver: Archiver | None
+) -> int:
     if archiver is not None and archiver.copies(node):
         return len(archiver.delete(node, deletion, parameters))
     if db.dialect.name == "postgresql":
         return db.execute(deletion, parameters).rowcount
     # SQLite's row count omits the rows that a cascade within the table reaches first.
-    count = sa.select(sa.func.count()).select_from(deletion.table).where(deletion.whereclause)
-    found: int = db.execute(count, parameters).scalar_one()
+    count_query = sa.select(sa.func.count()).select_from(deletion.table).where(deletion.whereclause)
+    row_count: int = db.execute(count_query, parameters).scalar_one()
     db.execute(deletion, parameters)
-    return found
+    return row_count
 
 
-def _keys(db: Connection, query: Asked) -> list[Key]:
+def _fetch_keys(db: Connection, query: Asked) -> list[Key]:
     return [key_of(row) for row in db.execute(*query).all()]
 
 
@@ -157,4 +159,4 @@ def keyed_digest(secret: str, keys: Sequence[Key]) -> str:
 def hmac_keys(secret: str) -> tuple[bytes, bytes]:
     """Return the inner and outer padded keys of RFC 2104, because PostgreSQL has SHA-256 but no built-in HMAC."""
     block = secret.encode().ljust(64, b"\0")
-    return bytes(one ^ 0x36 for one in block), bytes(one ^ 0x5C for one in block)
+    return bytes(byte ^ 0x36 for byte in block), bytes(byte ^ 0x5C for byte in block)

@@ -34,9 +34,11 @@ def problems(db: Connection) -> Iterator[tuple[bool, str, str | None]]:
     if dialect_of(db) == "sqlite":
         return
     if names := publications(db, db.scalar(statement("table_schema"), {"name": SWEEP.name})):
-        what = f"publication {', '.join(names)} includes the redrive_* tables, and a subscriber that lacks them stops"
+        message = (
+            f"publication {', '.join(names)} includes the redrive_* tables, and a subscriber that lacks them stops"
+        )
         if db.scalar(statement("hold_change_is_current")) or db.execute(sa.select(SWEEP.c.sweep).limit(1)).first():
-            yield False, what, "create the tables on every subscriber, for example with pg_dump --schema-only"
+            yield False, message, "create the tables on every subscriber, for example with pg_dump --schema-only"
         else:
             hint = "copy the tables to every subscriber with pg_dump --schema-only; then " + FIX
-            yield True, what, hint
+            yield True, message, hint

@@ -21,8 +21,8 @@ from redrive.errors import NotFound
 from redrive.ledger.records import Record
 
 PAGE: Final = 1000
-_LOOKED: Final = 20
-_WORST: Final = (
+_MAX_EXAMINED: Final = 20
+_STATES_WORST_FIRST: Final = (
     "dead",
     "running",
     "waiting",
@@ -154,41 +154,53 @@ def awaits_confirmation(row: Any) -> bool:
 
 def view(db: Connection, row: Any) -> SweepView:
     """Summarise a sweep's current state from its database row and the totals of its partitions."""
-    part = PARTITION.c
-    columns = (part.deleted, part.children, part.held, part.narrowed, BLOCKED)
+    partition_columns = PARTITION.c
+    columns = (
+        partition_columns.deleted,
+        partition_columns.children,
+        partition_columns.held,
+        partition_columns.narrowed,
+        BLOCKED,
+    )
     sums = [sa.func.coalesce(sa.func.sum(column), 0) for column in columns]
-    off = sa.func.count().filter(part.result == PartitionResult.DISABLED)
-    counts = sa.select(sa.func.max(part.ended_at), sa.func.count(part.result), off, *sums)
-    last, done, disabled, *totals = db.execute(counts.where(part.sweep == row.sweep)).one()
+    disabled_count = sa.func.count().filter(partition_columns.result == PartitionResult.DISABLED)
+    counts = sa.select(
+        sa.func.max(partition_columns.ended_at), sa.func.count(partition_columns.result), disabled_count, *sums
+    )
+    last_ended_at, done_count, disabled, *totals = db.execute(counts.where(partition_columns.sweep == row.sweep)).one()
     deleted, children, held, narrowed, blocked = map(int, totals)
-    ended_at = last if row.admitted_at is not None and done == row.partitions else None
+    ended_at = last_ended_at if row.admitted_at is not None and done_count == row.partitions else None
     ended_at = ended_at or (row.admitted_at if not row.partitions else None)
-    took = None if ended_at is None else max(0, ended_at - row.began_at)
+    duration_us = None if ended_at is None else max(0, ended_at - row.began_at)
     start = (row.sweep, row.policy, row.policy_version, row.due_at, row.cutoff_at, row.began_at, row.admitted_at)
     cancellation = (row.cancelled_at, row.cancelled_by, row.cancelled_why)
-    rows = (deleted, children, held, narrowed)
-    found = SweepView(*start, ended_at, *cancellation, row.partitions, done, *rows, took, disabled, blocked)
+    row_counts = (deleted, children, held, narrowed)
+    summary = SweepView(
+        *start, ended_at, *cancellation, row.partitions, done_count, *row_counts, duration_us, disabled, blocked
+    )
     if awaits_confirmation(row):
         return replace(
-            found, cancelled_at=None, cancelled_why=None, awaits_confirmation=True, problem=row.cancelled_why
+            summary, cancelled_at=None, cancelled_why=None, awaits_confirmation=True, problem=row.cancelled_why
         )
-    return replace(found, problem=_problem(db, found))
+    return replace(summary, problem=_describe_problem(db, summary))
 
 
-def _problem(db: Connection, sweep: SweepView) -> str | None:
+def _describe_problem(db: Connection, sweep: SweepView) -> str | None:
     if sweep.cancelled_at is not None:
         return f"cancelled by {sweep.cancelled_by}: {sweep.cancelled_why}"
     if sweep.disabled:
         return "the policy was disabled or changed before all partitions had finished"
     if sweep.open:
-        part = PARTITION.c
-        failing = sa.select(part.tenant, part.problem).where(part.sweep == sweep.id, part.result.is_(None), FAILING)
-        if first := db.execute(failing.order_by(part.number).limit(1)).first():
-            return f"{first.tenant}: {first.problem}"
+        columns = PARTITION.c
+        failing_query = sa.select(columns.tenant, columns.problem).where(
+            columns.sweep == sweep.id, columns.result.is_(None), FAILING
+        )
+        if first_failing := db.execute(failing_query.order_by(columns.number).limit(1)).first():
+            return f"{first_failing.tenant}: {first_failing.problem}"
     if not sweep.blocked:
         return None
-    blocked = sa.select(PARTITION.c.bounds).where(PARTITION.c.sweep == sweep.id, BLOCKED > 0).limit(PAGE)
-    tables = sorted({table for bounds in db.scalars(blocked) for table in bounds["blocked_by"]})
+    blocked_query = sa.select(PARTITION.c.bounds).where(PARTITION.c.sweep == sweep.id, BLOCKED > 0).limit(PAGE)
+    tables = sorted({table for bounds in db.scalars(blocked_query) for table in bounds["blocked_by"]})
     return f"{sweep.blocked:,} expired {'row is' if sweep.blocked == 1 else 'rows are'} blocked by {', '.join(tables)}"
 
 
@@ -200,61 +212,83 @@ def last_complete(db: Connection, policy: str) -> int | None:
 
 def latest_complete(db: Connection, policy: str) -> Any:
     """Return the row of a policy's latest complete sweep, or None."""
-    part = PARTITION.c
-    left_rows = sa.or_(part.result.is_(None), part.result == PartitionResult.DISABLED, BLOCKED > 0)
-    complete = sa.select(SWEEP).where(
+    columns = PARTITION.c
+    has_rows_left = sa.or_(columns.result.is_(None), columns.result == PartitionResult.DISABLED, BLOCKED > 0)
+    query = sa.select(SWEEP).where(
         SWEEP.c.policy == policy,
         SWEEP.c.admitted_at.is_not(None),
         SWEEP.c.cancelled_at.is_(None),
-        ~sa.exists().where(part.sweep == SWEEP.c.sweep, left_rows),
+        ~sa.exists().where(columns.sweep == SWEEP.c.sweep, has_rows_left),
     )
-    return db.execute(complete.order_by(SWEEP.c.due_at.desc()).limit(1)).first()
+    return db.execute(query.order_by(SWEEP.c.due_at.desc()).limit(1)).first()
 
 
 def broken(db: Connection, sweep: str, standing: Standing) -> str | None:
     """Describe an unfinished partition that will not be retried. Examines a few, starting with those with errors."""
-    part = PARTITION.c
-    unfinished = sa.select(part.delivery, part.tenant, part.problem).where(part.sweep == sweep, part.result.is_(None))
-    for one in db.execute(unfinished.order_by(part.problem.is_(None), part.number).limit(_LOOKED)).all():
-        if (state := standing(one.delivery)) in ("dead", "cancelled"):
-            return f"{one.tenant}: {one.problem or f'delivery {one.delivery} is {state}'}"
+    columns = PARTITION.c
+    unfinished = sa.select(columns.delivery, columns.tenant, columns.problem).where(
+        columns.sweep == sweep, columns.result.is_(None)
+    )
+    for partition in db.execute(
+        unfinished.order_by(columns.problem.is_(None), columns.number).limit(_MAX_EXAMINED)
+    ).all():
+        if (state := standing(partition.delivery)) in ("dead", "cancelled"):
+            return f"{partition.tenant}: {partition.problem or f'delivery {partition.delivery} is {state}'}"
     return None
 
 
 def receipts(db: Connection, sweep: str) -> int:
     """Count a sweep's receipts, one per batch."""
-    batches = sa.select(sa.func.coalesce(sa.func.sum(PARTITION.c.batches), 0)).where(PARTITION.c.sweep == sweep)
-    return int(db.execute(batches).scalar_one())
+    query = sa.select(sa.func.coalesce(sa.func.sum(PARTITION.c.batches), 0)).where(PARTITION.c.sweep == sweep)
+    return int(db.execute(query).scalar_one())
 
 
 def tenants(
     db: Connection, policy: RetentionPolicy, rows: Rows, sweep: str, standing: Standing, after: str | None = None
 ) -> Iterator[TenantView]:
     """Yield each tenant's result in admission order, optionally starting ``after`` a tenant."""
-    row, last = row_of(db, sweep), 0
+    row, last_number = row_of(db, sweep), 0
     # A changed policy would count different rows.
-    counted = rows if policy.may_do(row.subject) else None
+    countable_rows = rows if policy.may_do(row.subject) else None
     if after is not None:
-        own = sa.select(sa.func.max(PARTITION.c.number)).where(PARTITION.c.sweep == sweep, PARTITION.c.tenant == after)
-        last = db.scalar(own)
-        if last is None:
+        last_number_query = sa.select(sa.func.max(PARTITION.c.number)).where(
+            PARTITION.c.sweep == sweep, PARTITION.c.tenant == after
+        )
+        last_number = db.scalar(last_number_query)
+        if last_number is None:
             raise NotFound(
                 f"{sweep} has no tenant of that name", param="after", hint="omit after to start from the first page"
             )
-    for tenant, parts in groupby(_partitions(db, sweep, last), attrgetter("tenant")):
-        seen = [_stands(db, counted, row.cutoff_at, part, standing) for part in parts]
-        worst = min(seen, key=lambda one: _WORST.index(one.state) if one.state in _WORST else 0)
-        deleted, narrowed = sum(one.part.deleted for one in seen), sum(one.part.narrowed for one in seen)
-        held, left = sum(one.held for one in seen), sum(one.left for one in seen)
-        failed = sum(one.left for one in seen if one.state == "dead")
-        blocked = sum(one.blocked for one in seen)
-        counts = (deleted + held + narrowed + left, deleted, held, narrowed, left)
-        newest = max((one.part for one in seen), key=lambda part: part.ended_at or part.began_at or 0)
-        by = (newest.policy_version, newest.hold_version, sum(one.part.took_us or 0 for one in seen) or None)
+    for tenant, partitions in groupby(_iter_partitions(db, sweep, last_number), attrgetter("tenant")):
+        statuses = [
+            _partition_status(db, countable_rows, row.cutoff_at, partition, standing) for partition in partitions
+        ]
+        worst = min(
+            statuses,
+            key=lambda status: _STATES_WORST_FIRST.index(status.state) if status.state in _STATES_WORST_FIRST else 0,
+        )
+        deleted, narrowed = (
+            sum(status.part.deleted for status in statuses),
+            sum(status.part.narrowed for status in statuses),
+        )
+        held, remaining = sum(status.held for status in statuses), sum(status.left for status in statuses)
+        failed = sum(status.left for status in statuses if status.state == "dead")
+        blocked = sum(status.blocked for status in statuses)
+        counts = (deleted + held + narrowed + remaining, deleted, held, narrowed, remaining)
+        newest = max(
+            (status.part for status in statuses), key=lambda partition: partition.ended_at or partition.began_at or 0
+        )
+        versions_and_duration = (
+            newest.policy_version,
+            newest.hold_version,
+            sum(status.part.took_us or 0 for status in statuses) or None,
+        )
         problem = worst.part.problem
-        if counted is None and any(one.part.result in _UNFINISHED for one in seen):
+        if countable_rows is None and any(status.part.result in _UNFINISHED for status in statuses):
             problem = problem or "remaining rows are not counted because the policy has changed"
-        yield TenantView(tenant, worst.state, *counts, problem, worst.part.delivery, failed, *by, blocked)
+        yield TenantView(
+            tenant, worst.state, *counts, problem, worst.part.delivery, failed, *versions_and_duration, blocked
+        )
 
 
 class _PartitionStatus(NamedTuple):
@@ -267,76 +301,84 @@ class _PartitionStatus(NamedTuple):
     blocked: int
 
 
-def _stands(db: Connection, rows: Rows | None, cutoff_at: int, part: Any, standing: Standing) -> _PartitionStatus:
+def _partition_status(
+    db: Connection, rows: Rows | None, cutoff_at: int, partition: Any, delivery_state: Standing
+) -> _PartitionStatus:
     """Return a partition's recorded counts, or count its rows now if it is unfinished."""
-    state = part.result or standing(part.delivery)
-    if part.result not in _UNFINISHED or rows is None:
-        blocked = part.bounds.get("blocked", 0)
-        return _PartitionStatus("blocked" if blocked else state, part, part.held, blocked, blocked)
-    counts = rows.count(db, Scope.of(part.bounds, cutoff_at))
-    return _PartitionStatus(state, part, counts.held, counts.free + counts.blocked, counts.blocked)
+    state = partition.result or delivery_state(partition.delivery)
+    if partition.result not in _UNFINISHED or rows is None:
+        blocked = partition.bounds.get("blocked", 0)
+        return _PartitionStatus("blocked" if blocked else state, partition, partition.held, blocked, blocked)
+    counts = rows.count(db, Scope.of(partition.bounds, cutoff_at))
+    return _PartitionStatus(state, partition, counts.held, counts.free + counts.blocked, counts.blocked)
 
 
 def prove(db: Connection, sweep: str) -> ReceiptVerification:
     """Recompute each partition's receipt chain and totals."""
-    listed = row_of(db, sweep).partitions
-    receipts, deleted, problems, whole = 0, 0, list[str](), hashlib.sha256(sweep.encode())
-    expected = 1
-    for part in _partitions(db, sweep):
-        problems += _missing(expected, part.number)
-        expected = part.number + 1
-        mine = db.execute(
+    partition_count = row_of(db, sweep).partitions
+    receipts, deleted, problems, sweep_digest = 0, 0, list[str](), hashlib.sha256(sweep.encode())
+    expected_number = 1
+    for partition in _iter_partitions(db, sweep):
+        problems += _gap_problems(expected_number, partition.number)
+        expected_number = partition.number + 1
+        partition_receipts = db.execute(
             sa.select(RECEIPT)
-            .where(RECEIPT.c.sweep == sweep, RECEIPT.c.partition == part.number)
+            .where(RECEIPT.c.sweep == sweep, RECEIPT.c.partition == partition.number)
             .order_by(RECEIPT.c.number)
         ).all()
-        problems += [f"partition {part.number} ({part.tenant}): {problem}" for problem in _wrong(part, mine)]
-        receipts, deleted = receipts + len(mine), deleted + sum(one.deleted for one in mine)
-        whole.update(part.digest.encode())
-    problems += [*_missing(expected, listed + 1), *_orphaned(db, sweep)]
-    return ReceiptVerification(sweep, receipts, deleted, whole.hexdigest(), tuple(problems))
+        problems += [
+            f"partition {partition.number} ({partition.tenant}): {problem}"
+            for problem in _chain_problems(partition, partition_receipts)
+        ]
+        receipts, deleted = (
+            receipts + len(partition_receipts),
+            deleted + sum(receipt.deleted for receipt in partition_receipts),
+        )
+        sweep_digest.update(partition.digest.encode())
+    problems += [*_gap_problems(expected_number, partition_count + 1), *_orphan_problems(db, sweep)]
+    return ReceiptVerification(sweep, receipts, deleted, sweep_digest.hexdigest(), tuple(problems))
 
 
-def _missing(expected: int, found: int) -> Iterable[str]:
+def _gap_problems(expected: int, actual: int) -> Iterable[str]:
     """Report a gap in the partition numbers."""
-    if found == expected + 1:
+    if actual == expected + 1:
         yield f"partition {expected} is missing"
-    elif found > expected:
-        yield f"partitions {expected} to {found - 1} are missing"
+    elif actual > expected:
+        yield f"partitions {expected} to {actual - 1} are missing"
 
 
-def _orphaned(db: Connection, sweep: str) -> Iterable[str]:
+def _orphan_problems(db: Connection, sweep: str) -> Iterable[str]:
     """Report receipts whose partition is missing."""
-    mine = PARTITION.c.sweep == RECEIPT.c.sweep, PARTITION.c.number == RECEIPT.c.partition
+    same_partition = PARTITION.c.sweep == RECEIPT.c.sweep, PARTITION.c.number == RECEIPT.c.partition
     sums = sa.select(sa.func.count(), sa.func.coalesce(sa.func.sum(RECEIPT.c.deleted), 0))
-    count, deleted = db.execute(sums.where(RECEIPT.c.sweep == sweep, ~sa.exists().where(*mine))).one()
+    count, deleted = db.execute(sums.where(RECEIPT.c.sweep == sweep, ~sa.exists().where(*same_partition))).one()
     if count:
         yield f"receipts of missing partitions: {count:,}, for {deleted:,} deleted rows"
 
 
-def _wrong(part: Any, receipts: Sequence[Any]) -> Iterable[str]:
-    before = ""
-    for number, one in enumerate(receipts, 1):
-        told = {name: value for name, value in one._mapping.items() if name != "digest"}
-        before = chained(before, told)
-        if one.number != number:
+def _chain_problems(partition: Any, receipts: Sequence[Any]) -> Iterable[str]:
+    digest = ""
+    for number, receipt in enumerate(receipts, 1):
+        receipt_fields = {name: value for name, value in receipt._mapping.items() if name != "digest"}
+        digest = chained(digest, receipt_fields)
+        if receipt.number != number:
             yield f"receipt {number} is missing"
             return
-        if one.digest != before:
+        if receipt.digest != digest:
             yield f"receipt {number} was changed"
             return
-    if part.digest != before:
+    if partition.digest != digest:
         yield f"receipts after number {len(receipts)} are missing"
-    elif part.deleted != sum(one.deleted for one in receipts):
+    elif partition.deleted != sum(receipt.deleted for receipt in receipts):
         yield "its count of deleted rows differs from the total of its receipts"
 
 
-def _partitions(db: Connection, sweep: str, last: int = 0) -> Iterator[Any]:
-    """Yield the partitions after number ``last``, using constant memory."""
+def _iter_partitions(db: Connection, sweep: str, last_number: int = 0) -> Iterator[Any]:
+    """Yield the partitions after number ``last_number``, using constant memory."""
     while True:
-        more = sa.select(PARTITION).where(PARTITION.c.sweep == sweep, PARTITION.c.number > last)
-        page = db.execute(more.order_by(PARTITION.c.number).limit(PAGE)).all()
+        query = sa.select(PARTITION).where(PARTITION.c.sweep == sweep, PARTITION.c.number > last_number)
+        page = db.execute(query.order_by(PARTITION.c.number).limit(PAGE)).all()
         if not page:
             return
         yield from page
-        last = page[-1].number
+        last_number = page[-1].number

@@ -89,17 +89,19 @@ def stop_partitions(
 
     Waits for their running batches. Raises :class:`Conflict` if a sweep may still gain partitions.
     """
-    running = sa.select(SWEEP.c.sweep).where(SWEEP.c.policy.in_(policies), SWEEP.c.cancelled_at.is_(None))
-    archived = sa.select(ARCHIVE.c.tenant).where(*selection(sweep, tenants), ARCHIVE.c.records > 0)
+    active_sweeps = sa.select(SWEEP.c.sweep).where(SWEEP.c.policy.in_(policies), SWEEP.c.cancelled_at.is_(None))
+    archived_tenants = sa.select(ARCHIVE.c.tenant).where(*selection(sweep, tenants), ARCHIVE.c.records > 0)
     selected = sa.true() if tenants is None else PARTITION.c.tenant.in_(tenants)
-    affected = sa.or_(sa.and_(PARTITION.c.sweep == sweep, selected), PARTITION.c.tenant.in_(archived))
-    unfinished = PARTITION.c.sweep.in_(running), PARTITION.c.result.is_(None), affected
+    affected = sa.or_(sa.and_(PARTITION.c.sweep == sweep, selected), PARTITION.c.tenant.in_(archived_tenants))
+    unfinished = PARTITION.c.sweep.in_(active_sweeps), PARTITION.c.result.is_(None), affected
     with target.writing(lock_ms=PATIENT_MS, statement_ms=LONG_MS) as db:
-        if (starting := db.scalar(running.where(SWEEP.c.admitted_at.is_(None)).limit(1))) is not None:
-            hint = f"try again when it has started, or run: redrive sweep cancel {starting} --reason TEXT"
-            raise Conflict(f"{starting} is starting, and could delete the restored rows", param="sweep", hint=hint)
-        ended = {"result": PartitionResult.CANCELLED, "ended_at": now, "problem": f"stopped by a restore of {sweep}"}
-        return db.execute(sa.update(PARTITION).where(*unfinished).values(**ended)).rowcount
+        if (starting_sweep := db.scalar(active_sweeps.where(SWEEP.c.admitted_at.is_(None)).limit(1))) is not None:
+            hint = f"try again when it has started, or run: redrive sweep cancel {starting_sweep} --reason TEXT"
+            raise Conflict(
+                f"{starting_sweep} is starting, and could delete the restored rows", param="sweep", hint=hint
+            )
+        changes = {"result": PartitionResult.CANCELLED, "ended_at": now, "problem": f"stopped by a restore of {sweep}"}
+        return db.execute(sa.update(PARTITION).where(*unfinished).values(**changes)).rowcount
 
 
 class Restore:
@@ -167,20 +169,25 @@ class Restore:
         parts = load_parts(db, archive)
         batch = BatchRestore(db, schema, header, parts, self._previewed, self._index)
         batch.run()
-        restored = set(records_in(parts)) - set(batch.conflicts)
+        restored_records = set(records_in(parts)) - set(batch.conflicts)
         if self._preview:
-            self._previewed.update(schema.referable(part.of(restored) for part in parts))
+            self._previewed.update(schema.referable(part.of(restored_records) for part in parts))
         else:
-            changes = {"restored": header.restored + len(restored), "held": min(header.held, len(batch.conflicts))}
+            changes = {
+                "restored": header.restored + len(restored_records),
+                "held": min(header.held, len(batch.conflicts)),
+            }
             keep_only(db, archive, parts, batch.conflicts, **changes)
         for part in parts:
-            count = len(part.of(restored).rows)
+            count = len(part.of(restored_records).rows)
             if not part.layout.deleted:
                 self._totals["resets"] += count
             elif count:
                 self._rows[part.layout.table] += count
-        self._totals.update(restored=len(restored), conflicted=len(batch.conflicts), references=batch.references)
-        if restored:
+        self._totals.update(
+            restored=len(restored_records), conflicted=len(batch.conflicts), references=batch.references
+        )
+        if restored_records:
             self._tenants.add(header.tenant)
         for key, conflict in list(batch.conflicts.items())[: LISTED - len(self._conflicts)]:
             self._conflicts.append(RestoreConflict(header.tenant, record_text(key), *conflict))

@@ -64,14 +64,14 @@ class BatchRestore:
             if conflict := self._schema.mismatch(part.layout):
                 self._reject(part.records, conflict)
         pending = [key for key in records_in(self._parts) if key not in self.conflicts]
-        self._parts = [self._without_lost_parents(part) for part in self._narrowed(self._parts, pending)]
+        self._parts = [self._without_lost_parents(part) for part in self._filter_parts(self._parts, pending)]
         while pending:  # bisection can separate a record from one that it refers to
-            self._restore(pending, self._parts)
+            self._restore_records(pending, self._parts)
             orphans = [key for key in pending if ConflictKind.PARENT_MISSING in self.conflicts.get(key, ())]
             pending = orphans if len(orphans) < len(pending) else []
             for key in pending:
                 del self.conflicts[key]
-        for part in self._narrowed(self._parts, records_in(self._parts)):
+        for part in self._filter_parts(self._parts, records_in(self._parts)):
             if not part.layout.deleted:
                 self.references += self._index.relink(self._db, part, self._may_relink)
 
@@ -85,10 +85,10 @@ class BatchRestore:
         for key in self._schema.other_parents(part.layout):
             if key.action == "SET NULL":
                 values = part.values(key.columns)
-                orphans = self._try_select(partial(self._orphans, part, key))
+                orphans = self._try_select(partial(self._orphan_indexes, part, key))
                 batches = self._index.find(self._db, key.to, key.referred, [values[i] for i in orphans])
-                lost = [i for i, batch in zip(orphans, batches, strict=True) if batch is None]
-                part = part.with_values(key.columns, dict.fromkeys(lost, [None] * len(key.columns)))
+                lost_indexes = [i for i, batch in zip(orphans, batches, strict=True) if batch is None]
+                part = part.with_values(key.columns, dict.fromkeys(lost_indexes, [None] * len(key.columns)))
         return part
 
     def _try_select(self, select: Callable[[], Sequence[int]]) -> Sequence[int]:
@@ -99,29 +99,31 @@ class BatchRestore:
         except _Rejected:
             return ()
 
-    def _restore(self, records: list[RecordKey], parts: list[Part]) -> None:
-        parts = self._narrowed(parts, records)
+    def _restore_records(self, records: list[RecordKey], parts: list[Part]) -> None:
+        parts = self._filter_parts(parts, records)
         try:
             with self._db.begin_nested():
                 self._find_duplicates(parts)
                 self._find_replaced_parents(parts)
-                untried = self._find_orphans(self._narrowed(parts, records))
-                references = self._write(self._narrowed(parts, set(records) - untried))
-                references += sum(len(part.rows) for part in self._narrowed(parts, untried) if not part.layout.deleted)
+                untried = self._find_orphans(self._filter_parts(parts, records))
+                references = self._write_parts(self._filter_parts(parts, set(records) - untried))
+                references += sum(
+                    len(part.rows) for part in self._filter_parts(parts, untried) if not part.layout.deleted
+                )
         except _Rejected as rejection:
             if len(records) == 1:
                 self._reject(records, rejection.args)
                 return
             records = [key for key in records if key not in self.conflicts]
             for half in filter(None, (records[: len(records) // 2], records[len(records) // 2 :])):
-                self._restore(half, parts)
+                self._restore_records(half, parts)
         else:
             self.references += references
 
-    def _narrowed(self, parts: list[Part], records: Iterable[RecordKey]) -> list[Part]:
+    def _filter_parts(self, parts: list[Part], records: Iterable[RecordKey]) -> list[Part]:
         """Return the parts with only the rows of those ``records`` that have no conflict."""
-        wanted = {key for key in records if key not in self.conflicts}
-        return [subset for part in parts if (subset := part.of(wanted)).rows]
+        eligible_records = {key for key in records if key not in self.conflicts}
+        return [subset for part in parts if (subset := part.of(eligible_records)).rows]
 
     def _reject(self, records: Iterable[RecordKey], conflict: tuple[str, str, str]) -> None:
         for key in records:
@@ -134,7 +136,7 @@ class BatchRestore:
             table = part.layout.table
             for position, key in enumerate(self._schema.unique_keys[table] if part.layout.deleted else ()):
                 kind = ConflictKind.UNIQUE_VIOLATION if position else ConflictKind.KEY_REUSED
-                duplicates = self._select(part, key, _exists(table, key, key))
+                duplicates = self._select_indexes(part, key, _exists_sql(table, key, key))
                 values = part.values(key) if duplicates else []
                 self._duplicates.update(reference_key(table, key, values[index]) for index in duplicates)
                 detail = f"another row has the same {', '.join(key)}"
@@ -154,7 +156,7 @@ class BatchRestore:
         A key has been reused if the row that had it is in a later archive, or if it now belongs to another tenant.
         """
         reused, values = {}, part.values(link.columns)
-        linked = self._select(part, link.columns, _exists(link.parent, link.referred, link.columns))
+        linked = self._select_indexes(part, link.columns, _exists_sql(link.parent, link.referred, link.columns))
         path = self._schema.tenant_paths.get(link.parent)
         if linked and path is not None and self._header.tenant != ALL_ROWS:
             tenant = tenant_sql(TenantPath((link, *path.links), path.column))
@@ -202,7 +204,7 @@ class BatchRestore:
     def _missing_parents(self, parts: Iterable[Part]) -> Iterator[tuple[RecordKey, Hashable, tuple[str, str, str]]]:
         for part in parts:
             for key in self._schema.other_parents(part.layout):
-                values, orphans = part.values(key.columns), self._orphans(part, key)
+                values, orphans = part.values(key.columns), self._orphan_indexes(part, key)
                 batches = self._index.find(self._db, key.to, key.referred, [values[index] for index in orphans])
                 for index, batch in zip(orphans, batches, strict=True):
                     cause = "that does not exist" if batch is None else f"that is in the archive of {batch.sweep}"
@@ -210,19 +212,21 @@ class BatchRestore:
                     conflict = part.layout.table, ConflictKind.PARENT_MISSING, detail
                     yield part.records[index], reference_key(key.to, key.referred, values[index]), conflict
 
-    def _orphans(self, part: Part, key: ForeignKey) -> Sequence[int]:
+    def _orphan_indexes(self, part: Part, key: ForeignKey) -> Sequence[int]:
         """Return the indexes of a part's rows that refer to a row which does not exist."""
         is_set = " AND ".join(f"archived.{identifier(name)} IS NOT NULL" for name in key.columns)
-        return self._select(part, key.columns, f"{is_set} AND NOT {_exists(key.to, key.referred, key.columns)}")
+        return self._select_indexes(
+            part, key.columns, f"{is_set} AND NOT {_exists_sql(key.to, key.referred, key.columns)}"
+        )
 
-    def _select(self, part: Part, columns: Sequence[str], test: str) -> Sequence[int]:
+    def _select_indexes(self, part: Part, columns: Sequence[str], test: str) -> Sequence[int]:
         """Return the indexes of a part's rows that satisfy a test on ``archived``."""
         rows = part.as_query(self._db, self._schema.columns[part.layout.table], columns)
         return list(self._execute(part, compose("select_archived", column=ROW_NUMBER, rows=rows, test=test)).scalars())
 
     # Writing
 
-    def _write(self, parts: list[Part]) -> int:
+    def _write_parts(self, parts: list[Part]) -> int:
         """Undo the batch's statements in reverse order. Returns the number of references that were set back."""
         references, parts = 0, [part if part.layout.deleted else self._without_reused_keys(part) for part in parts]
         if self._is_postgres:
@@ -244,9 +248,9 @@ class BatchRestore:
         return replace(resets, rows=[row for index, row in enumerate(resets.rows) if index not in reused])
 
     def _insert(self, part: Part) -> None:
-        table, live = part.layout.table, self._schema.columns[part.layout.table]
-        columns = [name for name in part.layout.columns if name in live and not live[name].generated]
-        names, rows = ", ".join(map(identifier, columns)), part.as_query(self._db, live, columns)
+        table, table_columns = part.layout.table, self._schema.columns[part.layout.table]
+        columns = [name for name in part.layout.columns if name in table_columns and not table_columns[name].generated]
+        names, rows = ", ".join(map(identifier, columns)), part.as_query(self._db, table_columns, columns)
         insert = compose(
             "insert_archived", dialect_of(self._db), table=escaped(quoted(table)), columns=names, rows=rows
         )
@@ -255,12 +259,12 @@ class BatchRestore:
 
     def _relink(self, part: Part) -> int:
         """Set references back, unless the application has changed them since they were reset."""
-        layout, live = part.layout, self._schema.columns[part.layout.table]
-        if not set(layout.columns) <= set(live):
+        layout, table_columns = part.layout, self._schema.columns[part.layout.table]
+        if not set(layout.columns) <= set(table_columns):
             return 0
         tests = [f"live.{name} = archived.{name}" for name in map(identifier, layout.row_key or ())]
         for column in layout.link:
-            name, default = identifier(column), escaped(live[column].default or "NULL")
+            name, default = identifier(column), escaped(table_columns[column].default or "NULL")
             tests.append(f"(live.{name} IS NULL OR live.{name} IN (archived.{name}, ({default})))")
         assignments = ", ".join(f"{name} = archived.{name}" for name in map(identifier, layout.link))
         sql = compose(
@@ -268,7 +272,7 @@ class BatchRestore:
             dialect_of(self._db),
             table=escaped(quoted(layout.table)),
             assignments=assignments,
-            rows=part.as_query(self._db, live, layout.columns),
+            rows=part.as_query(self._db, table_columns, layout.columns),
             test=" AND ".join(tests),
         )
         return self._execute(part, sql).rowcount
@@ -277,14 +281,14 @@ class BatchRestore:
         try:
             return self._db.execute(sa.text(sql), part.parameters)
         except sa.exc.DBAPIError as exc:
-            if (reason := _rejection(exc)) is None:
+            if (reason := _classify_rejection(exc)) is None:
                 raise
             raise _Rejected(part.layout.table, *reason) from exc
 
 
-def _exists(table: str, columns: Sequence[str], archived: Sequence[str]) -> str:
+def _exists_sql(table: str, columns: Sequence[str], archived: Sequence[str]) -> str:
     pairs = zip(map(identifier, columns), map(identifier, archived), strict=True)
-    tests = " AND ".join(f"live.{own} = archived.{other}" for own, other in pairs)
+    tests = " AND ".join(f"live.{live_column} = archived.{archived_column}" for live_column, archived_column in pairs)
     return compose("live_row_exists", table=escaped(quoted(table)), test=tests)
 
 
@@ -293,19 +297,21 @@ def _comparable(tenant: Any) -> str:
     return str(tenant).rstrip().casefold()
 
 
-def _rejection(exc: sa.exc.DBAPIError) -> tuple[str, str] | None:
+def _classify_rejection(exc: sa.exc.DBAPIError) -> tuple[str, str] | None:
     """Return the kind and detail of an error that the rows caused, or None for another error, such as a timeout.
 
     PostgreSQL's messages are omitted because they may contain row data.
     """
-    original: Any = exc.orig
-    state = getattr(original, "sqlstate", None)
-    if state is None:
+    driver_error: Any = exc.orig
+    sqlstate = getattr(driver_error, "sqlstate", None)
+    if sqlstate is None:
         if not isinstance(exc, sa.exc.IntegrityError):
             return None
-        return ConflictKind.UNIQUE_VIOLATION if "UNIQUE" in str(original) else ConflictKind.REJECTED, str(original)
-    if in_the_way(exc) or state[:2] not in ("22", "23", "P0"):  # data, constraint and PL/pgSQL errors
+        return ConflictKind.UNIQUE_VIOLATION if "UNIQUE" in str(driver_error) else ConflictKind.REJECTED, str(
+            driver_error
+        )
+    if in_the_way(exc) or sqlstate[:2] not in ("22", "23", "P0"):  # data, constraint and PL/pgSQL errors
         return None
-    kind = {"23505": ConflictKind.UNIQUE_VIOLATION, "23503": ConflictKind.PARENT_MISSING}.get(state)
-    constraint = original.diag.constraint_name
+    kind = {"23505": ConflictKind.UNIQUE_VIOLATION, "23503": ConflictKind.PARENT_MISSING}.get(sqlstate)
+    constraint = driver_error.diag.constraint_name
     return kind or ConflictKind.REJECTED, f"violates {constraint}" if constraint else error_summary(exc)

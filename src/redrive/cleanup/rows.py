@@ -44,13 +44,13 @@ def built_once(build: Callable[[Rows, Scope], Any]) -> Callable[..., Asked]:
     """
 
     @wraps(build)
-    def ask(rows: Rows, scope: Scope, **more: Any) -> Asked:
-        shape = (build, *(bound is None for bound in (scope.after, scope.upto, scope.since_at, scope.as_of)))
-        if shape not in rows.built:
-            rows.built[shape] = build(rows, scope)
-        return rows.built[shape], rows.parameters(scope, **more)
+    def build_query(rows: Rows, scope: Scope, **extra_params: Any) -> Asked:
+        cache_key = (build, *(bound is None for bound in (scope.after, scope.upto, scope.since_at, scope.as_of)))
+        if cache_key not in rows.built:
+            rows.built[cache_key] = build(rows, scope)
+        return rows.built[cache_key], rows.parameters(scope, **extra_params)
 
-    return ask
+    return build_query
 
 
 class Rows:
@@ -70,7 +70,7 @@ class Rows:
         self._age = graph.age(policy, graph.root.table, self._table)
         self._key = [self._table.c[name] for name in graph.key]
         self._order = [self._age, *self._key]
-        self._mine = self.conditions.owned_by(self.conditions.tenant)
+        self._in_tenant = self.conditions.owned_by(self.conditions.tenant)
 
     @classmethod
     def of(cls, db: Connection, policy: RetentionPolicy) -> Self:
@@ -82,15 +82,15 @@ class Rows:
     @built_once
     def choose(self, scope: Scope) -> Any:
         """Build the SELECT that locks the next removable rows and returns each one's timestamp and key."""
-        return _locked(self._next(scope))
+        return _for_update(self._select_next(scope))
 
     @built_once
     def see(self, scope: Scope) -> Any:
         """Select the positions of the next removable rows without locking them."""
-        return self._next(scope)
+        return self._select_next(scope)
 
-    def _next(self, scope: Scope) -> Any:
-        return sa.select(*_values(self._order)).where(self.free(scope)).order_by(*self._order).limit(_LIMIT)
+    def _select_next(self, scope: Scope) -> Any:
+        return sa.select(*_labelled_values(self._order)).where(self.free(scope)).order_by(*self._order).limit(_LIMIT)
 
     @cached_property
     def locks(self) -> list[Any]:
@@ -99,32 +99,32 @@ class Rows:
         These are descendants, rows whose column would be reset, owners, and the rows on the paths to their tenants.
         Run each with :func:`acquire`.
         """
-        graph, found = self.graph, []
+        graph, lock_queries = self.graph, []
         for node in (graph.root, *graph.locked_nodes):
-            table, which = self._table, self.among_keys
+            table, row_filter = self._table, self.among_keys
             if node.path:
                 table, link = graph.table(node.table), node.path[-1]
                 # Under a foreign key, also lock the rows that an update could bring into ``where``.
-                which = and_(
-                    self.conditions.under(node, table, which), condition(None if link.enforced else link.where)
+                row_filter = and_(
+                    self.conditions.under(node, table, row_filter), condition(None if link.enforced else link.where)
                 )
-                found.append(_counted(_locked(sa.select(1).select_from(table).where(which))))
-            found += self.ancestor_locks(node, table, which)
-        return found
+                lock_queries.append(_counted(_for_update(sa.select(1).select_from(table).where(row_filter))))
+            lock_queries += self.ancestor_locks(node, table, row_filter)
+        return lock_queries
 
     def ancestor_locks(self, node: Node, table: sa.FromClause, which: Test) -> Iterator[Any]:
         """Yield shared locks on the owners and tenant paths of a node's rows, from the rows upwards."""
         paths = [path.steps for path in self.graph.tenant_paths(node)]
         for owner in node.owners:
             paths += [owner.path, *(owner.path + path.steps for path in self.graph.tenant_paths(owner))]
-        reached: dict[tuple[OwnerStep, ...], tuple[sa.FromClause, Test]] = {(): (table, which)}
+        rows_by_path: dict[tuple[OwnerStep, ...], tuple[sa.FromClause, Test]] = {(): (table, which)}
         for prefix in dict.fromkeys(path[: length + 1] for path in paths for length in range(len(path))):
-            parent, test = reached[prefix] = owners(self.graph, prefix[-1], *reached[prefix[:-1]])
+            parent, test = rows_by_path[prefix] = owners(self.graph, prefix[-1], *rows_by_path[prefix[:-1]])
             if prefix[-1].recursive:
-                key = _values([parent.c[name] for name in prefix[-1].links[0].referred])
-                yield _locked(sa.select(*key).where(test), shared=True).execution_options(locks_chain=True)
+                key = _labelled_values([parent.c[name] for name in prefix[-1].links[0].referred])
+                yield _for_update(sa.select(*key).where(test), shared=True).execution_options(locks_chain=True)
             else:
-                yield _counted(_locked(sa.select(1).select_from(parent).where(test), shared=True))
+                yield _counted(_for_update(sa.select(1).select_from(parent).where(test), shared=True))
 
     @built_once
     def still(self, scope: Scope) -> Any:
@@ -132,30 +132,30 @@ class Rows:
 
         This must be a separate statement after all locks, so that its snapshot includes the changes they waited for.
         """
-        return sa.select(*_values(self._key)).where(self.among_keys, self.free(scope))
+        return sa.select(*_labelled_values(self._key)).where(self.among_keys, self.free(scope))
 
     @built_once
     def there(self, scope: Scope) -> Any:
         """Select the ``keys`` that still have an expired row."""
-        return sa.select(*_values(self._key)).where(self.due(scope), self.among_keys)
+        return sa.select(*_labelled_values(self._key)).where(self.due(scope), self.among_keys)
 
     # Removing
 
     @cached_property
     def child_deletions(self) -> list[Any]:
         """Statements that delete the descendants of ``keys``, in order."""
-        found = []
+        deletions = []
         for node in self.graph.deletion_order:
             table = self.graph.table(node.table)
             link = node.path[-1]
-            which = [self.conditions.under(node, table, self._confirmed), condition(link.where)]
+            filters = [self.conditions.under(node, table, self._locked_rows_filter), condition(link.where)]
             if link.table == link.parent:  # a row that refers to itself is deleted as the parent
-                which.append(times.unless(joined(link, table, table)))
-            found.append(sa.delete(table).where(*which, *self.conditions.unflagged(node, table)))
-        return found
+                filters.append(times.unless(joined(link, table, table)))
+            deletions.append(sa.delete(table).where(*filters, *self.conditions.unflagged(node, table)))
+        return deletions
 
     @cached_property
-    def _confirmed(self) -> Test:
+    def _locked_rows_filter(self) -> Test:
         """The SQL condition that matches the rows in the ``keys`` parameter, which the batch has locked for removal.
 
         On PostgreSQL, a child table without a foreign key can gain a protected row despite the lock. In that case the
@@ -169,9 +169,9 @@ class Rows:
     def remove(self, scope: Scope) -> Any:
         """Apply the policy's action to the locked ``keys``, and return the keys affected."""
         # Deleting children can change the outcome of ``where``, or fire a trigger that updates the parent's age.
-        which = self._confirmed if self.graph.root.children else and_(self.among_keys, self.due(scope))
+        row_filter = self._locked_rows_filter if self.graph.root.children else and_(self.among_keys, self.due(scope))
         action = sa.delete(self._table) if self.policy.deletes else sa.update(self._table).values(self._new_values)
-        return action.where(which).returning(*_values(self._key))
+        return action.where(row_filter).returning(*_labelled_values(self._key))
 
     @built_once
     def remove_next(self, scope: Scope) -> Any:
@@ -182,47 +182,50 @@ class Rows:
         columns, so PostgreSQL re-evaluates them after a concurrent update.
         """
         (key,) = self._key
-        next_ = sa.select(self._age.label("age"), key.label("key")).where(self.free(scope))
-        chosen = next_.order_by(*self._order).limit(_LIMIT).cte("chosen")
-        keys = sa.func.array(sa.select(chosen.c.key).scalar_subquery(), type_=sa.ARRAY(key.type))
+        candidates = sa.select(self._age.label("age"), key.label("key")).where(self.free(scope))
+        selected_rows = candidates.order_by(*self._order).limit(_LIMIT).cte("chosen")
+        keys = sa.func.array(sa.select(selected_rows.c.key).scalar_subquery(), type_=sa.ARRAY(key.type))
         recheck = self.due(scope), *self.conditions.unflagged(self.graph.root, self._table)
-        gone = sa.delete(self._table).where(key == sa.any_(keys), *recheck).returning(read(key)).cte("gone")
-        last = sa.select(array([read(chosen.c.age), read(chosen.c.key)]))
-        last = last.order_by(chosen.c.age.desc(), chosen.c.key.desc()).limit(1)
-        text = gone.c[0].collate("C")
-        joined = sa.func.string_agg(text, aggregate_order_by(sa.literal(","), text))
-        listed = sa.func.convert_to(joined, "UTF8", type_=_BYTES)
-        inner = sa.func.sha256(sa.bindparam("1inner", type_=_BYTES).concat(listed), type_=_BYTES)
-        digest = sa.func.encode(sa.func.sha256(sa.bindparam("1outer", type_=_BYTES).concat(inner)), "hex")
-        count = sa.select(sa.func.count()).select_from(chosen).scalar_subquery()
-        due = sa.select(sa.func.count()).select_from(self._table).where(self.due(scope)).scalar_subquery()
+        deleted_rows = sa.delete(self._table).where(key == sa.any_(keys), *recheck).returning(read(key)).cte("gone")
+        last_position = sa.select(array([read(selected_rows.c.age), read(selected_rows.c.key)]))
+        last_position = last_position.order_by(selected_rows.c.age.desc(), selected_rows.c.key.desc()).limit(1)
+        key_text = deleted_rows.c[0].collate("C")
+        joined_keys = sa.func.string_agg(key_text, aggregate_order_by(sa.literal(","), key_text))
+        key_bytes = sa.func.convert_to(joined_keys, "UTF8", type_=_BYTES)
+        inner_hash = sa.func.sha256(sa.bindparam("1inner", type_=_BYTES).concat(key_bytes), type_=_BYTES)
+        digest = sa.func.encode(sa.func.sha256(sa.bindparam("1outer", type_=_BYTES).concat(inner_hash)), "hex")
+        count = sa.select(sa.func.count()).select_from(selected_rows).scalar_subquery()
+        due_count = sa.select(sa.func.count()).select_from(self._table).where(self.due(scope)).scalar_subquery()
         return sa.select(
             count,
-            last.scalar_subquery(),
-            sa.select(sa.func.count()).select_from(gone).scalar_subquery(),
-            sa.select(digest).select_from(gone).scalar_subquery(),
-            sa.case((count < _LIMIT, due)),
+            last_position.scalar_subquery(),
+            sa.select(sa.func.count()).select_from(deleted_rows).scalar_subquery(),
+            sa.select(digest).select_from(deleted_rows).scalar_subquery(),
+            sa.case((count < _LIMIT, due_count)),
         )
 
     @cached_property
     def _new_values(self) -> dict[ColumnElement[Any], ColumnElement[Any]]:
         name = self.policy.soft_delete
         if name is None:
-            return {self._table.c[name]: _constant(self._table.c[name], new) for name, new in self.policy.anonymise}
-        column, kind = self._table.c[name], self.graph.types[self.policy.table][name]
-        if times.is_flag(name, kind):
+            return {
+                self._table.c[name]: _constant(self._table.c[name], new_value)
+                for name, new_value in self.policy.anonymise
+            }
+        column, column_type = self._table.c[name], self.graph.types[self.policy.table][name]
+        if times.is_flag(name, column_type):
             return {column: _constant(column, 1)}
         # On SQLite, Prisma stores numbers in DATETIME columns.
-        numeric = isinstance(kind, (*NUMBERS, type(self.graph.age_type(self.policy, self.graph.root.table))))
-        return {column: times.now(column, self.policy.unit if numeric else None)}
+        is_numeric = isinstance(column_type, (*NUMBERS, type(self.graph.age_type(self.policy, self.graph.root.table))))
+        return {column: times.now(column, self.policy.unit if is_numeric else None)}
 
     # Counting
 
     @built_once
     def left(self, scope: Scope) -> Any:
         """Count the expired rows, and the removable ones among them."""
-        free = sa.func.count().filter(self.conditions.free)
-        return sa.select(sa.func.count(), free).select_from(self._table).where(self.due(scope))
+        free_count = sa.func.count().filter(self.conditions.free)
+        return sa.select(sa.func.count(), free_count).select_from(self._table).where(self.due(scope))
 
     def count(self, db: Connection, scope: Scope) -> ExpiredRowCounts:
         """Count the expired rows by outcome."""
@@ -277,53 +280,55 @@ class Rows:
 
     @built_once
     def _first_tenants(self, scope: Scope) -> Any:
-        return self._walk(resume=False)
+        return self._scan_tenants(resume=False)
 
     @built_once
     def _later_tenants(self, scope: Scope) -> Any:
-        return self._walk(resume=True)
+        return self._scan_tenants(resume=True)
 
-    def _walk(self, *, resume: bool) -> Any:
+    def _scan_tenants(self, *, resume: bool) -> Any:
         """Enumerate tenants with a loose index scan, which reads one index entry per tenant."""
         if self.graph.tenant is None:
-            return sa.select(sa.literal(ALL_ROWS), *self._volume(sa.null())).limit(0 if resume else 1)
+            return sa.select(sa.literal(ALL_ROWS), *self._volume_tests(sa.null())).limit(0 if resume else 1)
         column = self.conditions.tenant_column()
-        lowest = sa.select(column).order_by(column).limit(1)
-        first = lowest.where(column > self.conditions.tenant if resume else column.is_not(None))
-        walk = sa.select(first.scalar_subquery().label("tenant")).cte("walk", recursive=True)
-        following = lowest.where(column > walk.c.tenant).correlate(walk).scalar_subquery()
-        walk = walk.union_all(sa.select(following).where(walk.c.tenant.is_not(None)))
-        found = sa.select(read(walk.c.tenant), *self._volume(walk.c.tenant))
-        return found.where(walk.c.tenant.is_not(None)).limit(_LIMIT)
+        lowest_tenant = sa.select(column).order_by(column).limit(1)
+        first_tenant = lowest_tenant.where(column > self.conditions.tenant if resume else column.is_not(None))
+        walk = sa.select(first_tenant.scalar_subquery().label("tenant")).cte("walk", recursive=True)
+        next_tenant = lowest_tenant.where(column > walk.c.tenant).correlate(walk).scalar_subquery()
+        walk = walk.union_all(sa.select(next_tenant).where(walk.c.tenant.is_not(None)))
+        query = sa.select(read(walk.c.tenant), *self._volume_tests(walk.c.tenant))
+        return query.where(walk.c.tenant.is_not(None)).limit(_LIMIT)
 
-    def _volume(self, tenant: ColumnElement[Any]) -> tuple[Test, Test]:
+    def _volume_tests(self, tenant: ColumnElement[Any]) -> tuple[Test, Test]:
         """Test whether a tenant has any expired rows, and whether it has more than one partition of them."""
         expired = sa.select(self._age).where(self.conditions.owned_by(tenant), self._expired(self._cutoff(tenant)))
-        first = expired.select_from(self._table).limit(1).correlate_except(self._table)
-        return first.exists(), first.offset(self.policy.partition).exists()
+        first_expired = expired.select_from(self._table).limit(1).correlate_except(self._table)
+        return first_expired.exists(), first_expired.offset(self.policy.partition).exists()
 
     @built_once
     def named(self, scope: Scope) -> Any:
         """Select each tenant ID in ``keys``, its stored form, and whether its expired rows need several partitions."""
-        named = self._listed()
+        tenant_id = self._keys_column()
         if self.graph.tenant is None:
-            return sa.select(named, sa.literal(ALL_ROWS), self._volume(sa.null())[1])
+            return sa.select(tenant_id, sa.literal(ALL_ROWS), self._volume_tests(sa.null())[1])
         column = self.conditions.tenant_column()
-        tenant = sa.cast(named, uncut(column.type)) if is_typed(column) else named
-        stored = sa.select(column).where(column == tenant).limit(1).correlate_except(column.table).scalar_subquery()
-        spelled = read(sa.func.coalesce(stored, tenant)) if is_typed(column) else stored
-        return sa.select(named, spelled, self._volume(tenant)[1])
+        tenant = sa.cast(tenant_id, uncut(column.type)) if is_typed(column) else tenant_id
+        stored_tenant = (
+            sa.select(column).where(column == tenant).limit(1).correlate_except(column.table).scalar_subquery()
+        )
+        stored_name = read(sa.func.coalesce(stored_tenant, tenant)) if is_typed(column) else stored_tenant
+        return sa.select(tenant_id, stored_name, self._volume_tests(tenant)[1])
 
     @built_once
     def border(self, scope: Scope) -> Any:
         """Select the positions of the last row that fits in a partition and of the row after it."""
-        places = sa.select(*_values(self._order)).where(self.due(scope))
-        return places.order_by(*self._order).limit(2).offset(self.policy.partition - 1)
+        positions = sa.select(*_labelled_values(self._order)).where(self.due(scope))
+        return positions.order_by(*self._order).limit(2).offset(self.policy.partition - 1)
 
     def pieces(self, db: Connection, rest: Scope) -> Iterator[Scope]:
         """Split a scope into partitions of bounded size. The last one has no upper bound."""
-        while len(places := db.execute(*self.border(rest)).all()) == 2:
-            border = list(places[0])
+        while len(positions := db.execute(*self.border(rest)).all()) == 2:
+            border = list(positions[0])
             yield replace(rest, upto=border)
             rest = rest.beyond(border)
         yield rest
@@ -337,13 +342,13 @@ class Rows:
     def due(self, scope: Scope) -> Test:
         """Test whether a row is in the scope, has expired, and has not been anonymised or soft-deleted yet."""
         cutoff = self._cutoff(self.conditions.tenant) if scope.as_of is None else _CUTOFF
-        tests = [self._mine, self._expired(cutoff, bounded=scope.after is not None or scope.since_at is not None)]
+        tests = [self._in_tenant, self._expired(cutoff, bounded=scope.after is not None or scope.since_at is not None)]
         if scope.since_at is not None:
             tests.append(times.since(self._age, self.policy.unit, _SINCE))
         if scope.after is not None:
-            tests.append(sa.tuple_(*self._order) > self._place("after"))
+            tests.append(sa.tuple_(*self._order) > self._position_params("after"))
         if scope.upto is not None:
-            tests.append(sa.tuple_(*self._order) <= self._place("upto"))
+            tests.append(sa.tuple_(*self._order) <= self._position_params("upto"))
         if self.policy.anonymise:
             tests.append(or_(*(column.is_distinct_from(new) for column, new in self._new_values.items())))
         if self.policy.soft_delete is not None:
@@ -365,51 +370,53 @@ class Rows:
         return self._has_key(self._key)
 
     def _has_key(self, columns: Sequence[ColumnElement[Any]]) -> Test:
-        key, listed = self._key, self._listed()
+        key, key_values = self._key, self._keys_column()
         if not self.graph.is_postgres:
-            parts = [sa.func.json_extract(listed, f"$[{n}]") for n in range(len(key))] if key[1:] else [listed]
+            parts = [sa.func.json_extract(key_values, f"$[{n}]") for n in range(len(key))] if key[1:] else [key_values]
             return sa.tuple_(*columns).in_(sa.select(*parts))
         if len(key) == 1:
             return columns[0] == sa.any_(
                 sa.cast(sa.bindparam("1keys", type_=sa.ARRAY(TEXT)), sa.ARRAY(uncut(key[0].type)))
             )
-        values = sa.cast(listed, sa.JSON())
-        typed = (sa.cast(values[n].as_string(), uncut(column.type)) for n, column in enumerate(key))
-        return sa.tuple_(*columns).in_(sa.select(*typed))
+        values = sa.cast(key_values, sa.JSON())
+        typed_values = (sa.cast(values[n].as_string(), uncut(column.type)) for n, column in enumerate(key))
+        return sa.tuple_(*columns).in_(sa.select(*typed_values))
 
-    def _listed(self) -> Any:
+    def _keys_column(self) -> Any:
         """Return a column with one row for each of the ``keys``. A composite key is a JSON array."""
         if self.graph.is_postgres:
             return sa.func.unnest(sa.bindparam("1keys", type_=sa.ARRAY(TEXT)), type_=TEXT).column_valued()
         return sa.func.json_each(sa.bindparam("1keys")).table_valued("value").c.value
 
-    def _place(self, border: str) -> Any:
+    def _position_params(self, border: str) -> Any:
         return sa.tuple_(*(parameter(column, f"1{border}{n}") for n, column in enumerate(self._order)))
 
-    def parameters(self, scope: Scope, keys: Sequence[Key] | None = None, **more: Value | bytes) -> dict[str, Any]:
+    def parameters(
+        self, scope: Scope, keys: Sequence[Key] | None = None, **extra_params: Value | bytes
+    ) -> dict[str, Any]:
         """Return the parameters of a statement over the scope."""
-        found: dict[str, Any] = {"tenant": scope.tenant}
-        for border, place in (("after", scope.after), ("upto", scope.upto)):
-            found |= {f"{border}{n}": value for n, value in enumerate(place or ())}
+        params: dict[str, Any] = {"tenant": scope.tenant}
+        for border, position in (("after", scope.after), ("upto", scope.upto)):
+            params |= {f"{border}{n}": value for n, value in enumerate(position or ())}
         if self.graph.is_postgres:
-            found = {name: str(value) for name, value in found.items()}
+            params = {name: str(value) for name, value in params.items()}
         if keys is not None:
-            found["keys"] = list(map(key_text, keys)) if self.graph.is_postgres else json.dumps(list(keys))
+            params["keys"] = list(map(key_text, keys)) if self.graph.is_postgres else json.dumps(list(keys))
         as_of = scope.cutoff_at + self.policy.keep_us if scope.as_of is None else scope.as_of
-        found |= {"cutoff": scope.cutoff_at, "since": scope.since_at, "as_of": as_of, **more}
-        return {f"1{name}": value for name, value in found.items()}
+        params |= {"cutoff": scope.cutoff_at, "since": scope.since_at, "as_of": as_of, **extra_params}
+        return {f"1{name}": value for name, value in params.items()}
 
     # Kept for callers of earlier releases
 
     @property
     def held_by_key(self) -> bool:
         """Whether holds refer to rows only by key, so that updating a row cannot bring it under a hold."""
-        return all(one.names == self.graph.key for one in self.graph.root.protections)
+        return all(protection.names == self.graph.key for protection in self.graph.root.protections)
 
     def lock_children(self, child: Child, keys: Sequence[Value]) -> Asked:
         """Lock one child table's rows for ``keys``."""
         deletion, parameters = self.remove_children(child, keys)
-        return _locked(sa.select(deletion.table).where(deletion.whereclause)), parameters
+        return _for_update(sa.select(deletion.table).where(deletion.whereclause)), parameters
 
     def remove_children(self, child: Child, keys: Sequence[Value]) -> Asked:
         """Delete one child table's rows for ``keys``, without checking holds."""
@@ -445,11 +452,11 @@ def _counted(query: Any) -> Any:
     return sa.select(sa.func.count()).select_from(query.subquery())
 
 
-def _locked(query: Any, *, shared: bool = False) -> Any:
+def _for_update(query: Any, *, shared: bool = False) -> Any:
     return query.with_for_update(read=shared)
 
 
-def _values(columns: Sequence[ColumnElement[Any]]) -> list[ColumnElement[Any]]:
+def _labelled_values(columns: Sequence[ColumnElement[Any]]) -> list[ColumnElement[Any]]:
     return [read(column).label(f"{number}value") for number, column in enumerate(columns)]
 
 

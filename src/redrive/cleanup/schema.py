@@ -38,7 +38,7 @@ def guarded_tables(db: Connection, policy: RetentionPolicy) -> list[Holds]:
     try:
         return read_schema(db, policy).guards
     except ConfigError:
-        return [one.holds for one in _declarations(policy) if isinstance(one.holds, Holds)]
+        return [declaration.holds for declaration in _declarations(policy) if isinstance(declaration.holds, Holds)]
 
 
 class _Declaration(NamedTuple):
@@ -65,64 +65,81 @@ class _Builder:
         self._catalog = catalog
         self._policy = policy
         self._tenant = tenant_path(catalog, policy)
-        self._peers = [peer for peer in policy.peers if self._policy_is_here(peer)]
-        self._holds = [one for each in (policy, *self._peers) for one in _declarations(each) if self._hold_is_here(one)]
+        self._peers = [peer for peer in policy.peers if self._policy_applies(peer)]
+        self._holds = [
+            declaration
+            for source_policy in (policy, *self._peers)
+            for declaration in _declarations(source_policy)
+            if self._hold_applies(declaration)
+        ]
         self._nullified: list[TableLink] = []
-        self._size = 0
+        self._node_count = 0
         self._resolved: dict[tuple[str, int], Protection] = {}
         self._ownership = Ownership(catalog, policy, self._peers, lambda table: bool(self._holds_on(table)))
 
     def build(self) -> Graph:
         catalog, policy = self._catalog, self._policy
-        root = self._node(catalog.known_as(policy.table), (), ())
+        root = self._build_node(catalog.known_as(policy.table), (), ())
         for table in policy.delete_unexpired:
             if not any(node.path and node.table in catalog.parts(table) for node in root.walk()):
-                what = f"delete_unexpired lists {table}, but no rows of {table} are deleted with {policy.table}"
-                raise ConfigError(what, param="delete_unexpired", hint="correct the name, or add the table to children")
+                message = f"delete_unexpired lists {table}, but no rows of {table} are deleted with {policy.table}"
+                raise ConfigError(
+                    message, param="delete_unexpired", hint="correct the name, or add the table to children"
+                )
         key = policy.key_columns
         if catalog.is_partitioned(root.table) and not catalog.is_unique(root.table, key):
-            wider = next((one for one in catalog.unique_keys(root.table) if set(key) < set(one)), ())
-            key = tuple(dict.fromkeys((*key, *wider)))
+            wider_key = next(
+                (unique_key for unique_key in catalog.unique_keys(root.table) if set(key) < set(unique_key)), ()
+            )
+            key = tuple(dict.fromkeys((*key, *wider_key)))
         order = self._deletion_order(root)
         for position, node in enumerate(order):
-            for one in node.references:
-                earlier = order[: position if one.immediate and node.path else position + 1]
-                deleted = order if one.deferred else earlier
-                one.unless = [other for other in deleted if one.link.table in catalog.parts(other.table)]
+            for reference in node.references:
+                earlier_nodes = order[: position if reference.immediate and node.path else position + 1]
+                deleted_nodes = order if reference.deferred else earlier_nodes
+                reference.unless = [
+                    deleted_node
+                    for deleted_node in deleted_nodes
+                    if reference.link.table in catalog.parts(deleted_node.table)
+                ]
         unique = catalog.is_unique(root.table, key)
         deleted_tables = tuple({part for node in order for part in catalog.parts(node.table) if policy.deletes})
-        tables = catalog.types, catalog.is_postgres, catalog.expression_types
-        return Graph(policy, root, key, unique, self._tenant, order[:-1], self._nullified, *tables, deleted_tables)
+        catalog_info = catalog.types, catalog.is_postgres, catalog.expression_types
+        return Graph(
+            policy, root, key, unique, self._tenant, order[:-1], self._nullified, *catalog_info, deleted_tables
+        )
 
     # A different ``database`` setting may still mean this database. Assume so if the tables and columns exist here.
 
-    def _policy_is_here(self, peer: RetentionPolicy) -> bool:
+    def _policy_applies(self, peer: RetentionPolicy) -> bool:
         tenant = peer.tenant.via[:1] if isinstance(peer.tenant, Via) else as_tuple(peer.tenant)
         columns = {*peer.key_columns, *tenant, *peer.age_columns}
         return peer.database == self._policy.database or has_columns(self._catalog.db, peer.table, columns)
 
-    def _hold_is_here(self, declared: _Declaration) -> bool:
-        holds = declared.holds
+    def _hold_applies(self, declaration: _Declaration) -> bool:
+        holds = declaration.holds
         if isinstance(holds, RowHold):
-            wanted = [(declared.table, as_tuple(holds.column))]
+            required_columns = [(declaration.table, as_tuple(holds.column))]
         else:
             columns = (*as_tuple(holds.object), *filter(None, (holds.tenant, holds.released, holds.active)))
-            wanted = [(declared.table, as_tuple(holds.names)), (holds.table, columns)]
-        same = declared.policy.database == self._policy.database
-        return same or all(has_columns(self._catalog.db, table, set(names)) for table, names in wanted)
+            required_columns = [(declaration.table, as_tuple(holds.names)), (holds.table, columns)]
+        same_database = declaration.policy.database == self._policy.database
+        return same_database or all(
+            has_columns(self._catalog.db, table, set(names)) for table, names in required_columns
+        )
 
     # The tree
 
-    def _node(self, table: str, path: tuple[TableLink, ...], lineage: tuple[Child, ...] | None) -> Node:
+    def _build_node(self, table: str, path: tuple[TableLink, ...], lineage: tuple[Child, ...] | None) -> Node:
         """Build a node and its descendants. ``lineage`` is None for a table reached by a cascade."""
-        self._size += 1
-        if self._size > MAX_NODES:
-            what = f"deleting from {self._policy.table} reaches other tables by more than {MAX_NODES} paths"
-            raise ConfigError(what, param="children", hint="sweep the dependent tables instead, or use soft_delete")
+        self._node_count += 1
+        if self._node_count > MAX_NODES:
+            message = f"deleting from {self._policy.table} reaches other tables by more than {MAX_NODES} paths"
+            raise ConfigError(message, param="children", hint="sweep the dependent tables instead, or use soft_delete")
         node = self._protected_node(table, path, declared=lineage is not None)
         if path and not any(table in self._catalog.parts(name) for name in self._policy.delete_unexpired):
             peers = (peer for peer in self._peers if peer.deletes and self._shares_rows(peer, peer.table, table))
-            node.retentions = [self._retention(node, peer) for peer in peers]
+            node.retentions = [self._build_retention(node, peer) for peer in peers]
         if lineage is not None:
             for child in (lineage[-1] if lineage else self._policy).children:
                 self._add_child(node, (*lineage, child))
@@ -130,9 +147,9 @@ class _Builder:
             for key in dict.fromkeys(self._incoming_keys(node)):
                 self._add_foreign_key(node, key)
         else:  # an ON UPDATE action would pass a new value on to the referring rows
-            written = {*dict(self._policy.anonymise), self._policy.soft_delete}
+            written_columns = {*dict(self._policy.anonymise), self._policy.soft_delete}
             for key in self._catalog.to(table):
-                if written.intersection(key.referred):
+                if written_columns.intersection(key.referred):
                     self._add_altered(node, key)
         return node
 
@@ -143,7 +160,7 @@ class _Builder:
             hint = "remove it from children; a row stays while a foreign key from that table refers to it"
             raise ConfigError(f"{table} cannot be a child: {reason}", param="children", hint=hint)
         path = declared_path(self._catalog, self._policy, lineage)
-        node.children.append(self._node(path[-1].table, path, lineage))
+        node.children.append(self._build_node(path[-1].table, path, lineage))
         referred = path[-1].referred
         if not self._catalog.is_unique(node.table, referred):  # rows that share their children block each other
             node.references.append(Reference(TableLink(node.table, referred, node.table, referred)))
@@ -157,31 +174,37 @@ class _Builder:
         """
         catalog = self._catalog
         keys = catalog.to(node.table)
-        separate = {child.table for child in node.children}
-        separate |= {key.table for key in keys if key.action not in ("NO ACTION", "RESTRICT")}
+        separate_tables = {child.table for child in node.children}
+        separate_tables |= {key.table for key in keys if key.action not in ("NO ACTION", "RESTRICT")}
         for key in keys:
-            wholes = [one for one in catalog.partition_of(key.table) if separate.isdisjoint(catalog.parts(one)[1:])]
-            yield replace(key, table=max(wholes, key=lambda one: len(catalog.parts(one)), default=key.table))
+            parents = [
+                parent
+                for parent in catalog.partition_of(key.table)
+                if separate_tables.isdisjoint(catalog.parts(parent)[1:])
+            ]
+            yield replace(key, table=max(parents, key=lambda parent: len(catalog.parts(parent)), default=key.table))
 
     def _add_foreign_key(self, node: Node, key: ForeignKey) -> None:
         catalog = self._catalog
         catalog.columns(key.table)
         link = TableLink(key.table, key.columns, node.table, key.referred)
-        followed = [
+        followed_links = [
             child.path[-1]
             for child in node.children
             if catalog.overlap(child.table, key.table) and set(child.path[-1].pairs) <= key.pairs
         ]
-        if any(one.where is None and key.table in catalog.parts(one.table) for one in followed):
+        if any(
+            child_link.where is None and key.table in catalog.parts(child_link.table) for child_link in followed_links
+        ):
             return
         cascades = key.action == "CASCADE"
         if catalog.resets(key):
             self._nullified.append(link)
             self._add_altered(node, key)
-        elif cascades and not followed and key.to == node.table and not self._cannot_descend(node, key.table):
-            node.children.append(self._node(key.table, (*node.path, link), None))
+        elif cascades and not followed_links and key.to == node.table and not self._cannot_descend(node, key.table):
+            node.children.append(self._build_node(key.table, (*node.path, link), None))
         elif cascades or self._policy.function is None:  # a function may remove the referring rows itself
-            is_hold = any(self._is_hold_key(one, key) for one in node.protections)
+            is_hold = any(self._is_hold_key(protection, key) for protection in node.protections)
             node.references.append(Reference(link, is_hold, immediate=key.action == "RESTRICT", deferred=key.deferred))
 
     def _add_altered(self, node: Node, key: ForeignKey) -> None:
@@ -195,7 +218,10 @@ class _Builder:
         overlap = self._catalog.overlap
         if any(overlap(table, ancestor) for ancestor in (node.table, *(link.parent for link in node.path))):
             return "it would be its own descendant"
-        if any(isinstance(one.holds, Holds) and overlap(table, one.holds.table) for one in self._holds):
+        if any(
+            isinstance(declaration.holds, Holds) and overlap(table, declaration.holds.table)
+            for declaration in self._holds
+        ):
             return "it stores legal holds"
         return None
 
@@ -208,7 +234,9 @@ class _Builder:
     def _deletion_order(self, root: Node) -> list[Node]:
         """Order nodes so that children precede their parents and, cycles aside, tables precede those they refer to."""
         pending, order = list(root.walk()), list[Node]()
-        links = [node.path[-1] for node in pending[1:]] + [one.link for node in pending for one in node.references]
+        links = [node.path[-1] for node in pending[1:]] + [
+            reference.link for node in pending for reference in node.references
+        ]
         links += self._nullified
         while pending:
             tables = {part for node in pending for part in self._catalog.parts(node.table)}
@@ -224,69 +252,71 @@ class _Builder:
         """Build a node with its own and its inherited legal holds."""
         self._catalog.columns(table)
         node = Node(table, path, declared)
-        node.protections = list(dict.fromkeys(self._protection(node, source) for source in self._holds_on(table)))
+        node.protections = list(dict.fromkeys(self._node_protection(node, source) for source in self._holds_on(table)))
         for steps in self._ownership.paths(node) if self._holds else ():
             for step in steps:
                 self._catalog.columns(step.parent)
-            inherited = (self._inherited(node, steps, source) for source in self._holds_on(steps[-1].parent))
+            inherited = (self._inherited_protection(node, steps, source) for source in self._holds_on(steps[-1].parent))
             node.owners.append(Owner(steps, tuple(dict.fromkeys(inherited))))
         return node
 
     def _holds_on(self, table: str) -> list[_Declaration]:
         return [source for source in self._holds if self._shares_rows(source.policy, source.table, table)]
 
-    def _shares_rows(self, policy: RetentionPolicy, table: str, other: str) -> bool:
-        if self._catalog.overlap(table, other):
+    def _shares_rows(self, policy: RetentionPolicy, table: str, other_table: str) -> bool:
+        if self._catalog.overlap(table, other_table):
             return True
-        if self._catalog.is_view_of(table, other):
-            what = f"policy {policy.name} protects rows through the view {table}, which reads {other}"
-            raise ConfigError(what, param="table", hint=f"in {policy.name}, name the table and select rows with where")
+        if self._catalog.is_view_of(table, other_table):
+            message = f"policy {policy.name} protects rows through the view {table}, which reads {other_table}"
+            raise ConfigError(
+                message, param="table", hint=f"in {policy.name}, name the table and select rows with where"
+            )
         return False
 
-    def _resolve(self, table: str, declared: _Declaration) -> Protection:
+    def _resolve_hold(self, table: str, declaration: _Declaration) -> Protection:
         """Validate a hold source for a table. If it is matched by tenant, the result has the declared tenant path."""
-        if (table, id(declared)) in self._resolved:
-            return self._resolved[table, id(declared)]
-        catalog, (policy, lineage, _, holds) = self._catalog, declared
+        if (table, id(declaration)) in self._resolved:
+            return self._resolved[table, id(declaration)]
+        catalog, (policy, lineage, _, holds) = self._catalog, declaration
         if isinstance(holds, RowHold):
             validation.check_row_hold(catalog, table, holds)
             protection = Protection(holds, (), policy.unit, None)
         else:
-            key = catalog.primary_key(declared.table) if lineage else policy.key_columns
-            names = as_tuple(holds.names) or _named_by(holds, key, policy)
+            key = catalog.primary_key(declaration.table) if lineage else policy.key_columns
+            names = as_tuple(holds.names) or _default_hold_columns(holds, key, policy)
             validation.check_hold_table(catalog, table, holds, names, policy.unit)
             tenant = tenant_path(catalog, policy, declared_path(catalog, policy, lineage))
             protection = Protection(holds, names, policy.unit, tenant if holds.tenant else None)
-        return self._resolved.setdefault((table, id(declared)), protection)
+        return self._resolved.setdefault((table, id(declaration)), protection)
 
-    def _protection(self, node: Node, declared: _Declaration) -> Protection:
-        protection = self._resolve(node.table, declared)
+    def _node_protection(self, node: Node, declaration: _Declaration) -> Protection:
+        protection = self._resolve_hold(node.table, declaration)
         tenant = protection.tenant
         if tenant == self._tenant_of(node):
             return replace(protection, tenant=None)
         if tenant and not tenant.links and self._tenant:
             if node.path:
                 return replace(protection, tenant=None, same_tenant=tenant.column)
-            both = f"{self._policy.tenant} and {declared.policy.tenant}"
-            what = f"policies of {node.table} match holds by {both}: only one can be its tenant"
-            raise ConfigError(what, param="tenant", hint="use the same tenant in all of them")
+            tenant_names = f"{self._policy.tenant} and {declaration.policy.tenant}"
+            message = f"policies of {node.table} match holds by {tenant_names}: only one can be its tenant"
+            raise ConfigError(message, param="tenant", hint="use the same tenant in all of them")
         return protection
 
-    def _inherited(self, node: Node, steps: tuple[OwnerStep, ...], declared: _Declaration) -> Protection:
+    def _inherited_protection(self, node: Node, steps: tuple[OwnerStep, ...], declaration: _Declaration) -> Protection:
         """Resolve a hold source on the owners of a node's rows.
 
         If both tenant columns have the same name, owners are expected to belong to the batch's tenant, so that a new
         hold waits for that tenant only. Otherwise it waits for the batches of all tenants.
         """
-        protection = self._resolve(steps[-1].parent, declared)
-        tenant, ours = protection.tenant, self._tenant_of(node)
-        if tenant is None or ours is None or tenant.column != ours.column:
+        protection = self._resolve_hold(steps[-1].parent, declaration)
+        tenant, node_tenant = protection.tenant, self._tenant_of(node)
+        if tenant is None or node_tenant is None or tenant.column != node_tenant.column:
             return protection
-        if (*steps, *tenant.steps) == ours.steps:
+        if (*steps, *tenant.steps) == node_tenant.steps:
             return replace(protection, tenant=None)
         return replace(protection, tenant=tenant if tenant.links else None, same_tenant=tenant.column)
 
-    def _retention(self, node: Node, policy: RetentionPolicy) -> Retention:
+    def _build_retention(self, node: Node, policy: RetentionPolicy) -> Retention:
         validation.check_expiry(self._catalog, node.table, policy)
         tenant = tenant_path(self._catalog, policy) if policy.periods else None
         return Retention(policy, None if tenant == self._tenant_of(node) else tenant)
@@ -296,14 +326,14 @@ class _Builder:
         return self._tenant and TenantPath((*reversed(node.path), *self._tenant.links), self._tenant.column)
 
 
-def _named_by(holds: Holds, key: tuple[str, ...], policy: RetentionPolicy) -> tuple[str, ...]:
+def _default_hold_columns(holds: Holds, key: tuple[str, ...], policy: RetentionPolicy) -> tuple[str, ...]:
     """Return the columns by which legal holds identify a row when ``holds.names`` is not set.
 
     These are the key columns. While they outnumber ``holds.object``, the age and then the tenant column is dropped.
     """
-    for implied in (policy.age, policy.tenant):
+    for implied_column in (policy.age, policy.tenant):
         if len(key) > len(as_tuple(holds.object)):
-            key = tuple(name for name in key if name != implied)
+            key = tuple(name for name in key if name != implied_column)
     return key if holds.object else ()
 
 

@@ -35,9 +35,14 @@ class Scope:
         """Build the scope of a partition. A cutoff stored for its tenant replaces the sweep's ``cutoff_at``."""
         cutoff_at = bounds.get("cutoff_at", cutoff_at)
         until_at = bounds.get("until_at")
-        before = cutoff_at if until_at is None else min(cutoff_at, until_at)
+        effective_cutoff_at = cutoff_at if until_at is None else min(cutoff_at, until_at)
         return cls(
-            bounds["tenant"], before, bounds["after"], bounds["upto"], bounds.get("since_at"), bounds.get("as_of")
+            bounds["tenant"],
+            effective_cutoff_at,
+            bounds["after"],
+            bounds["upto"],
+            bounds.get("since_at"),
+            bounds.get("as_of"),
         )
 
     def beyond(self, place: Place | None) -> Scope:

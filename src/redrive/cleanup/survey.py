@@ -62,15 +62,15 @@ def scopes(db: Connection, rows: Rows, cutoff_at: int) -> Iterator[Scope]:
     if rows.policy.divide is not None:
         yield from (Scope.of(bounds, cutoff_at) for bounds in partitions(db, rows, rows.policy.divide, cutoff_at))
         return
-    last = None
-    while tenants := db.execute(*rows.tenants(last, cutoff_at, CHUNK)).all():
+    last_tenant = None
+    while tenants := db.execute(*rows.tenants(last_tenant, cutoff_at, CHUNK)).all():
         yield from (Scope(tenant, cutoff_at) for tenant, has_expired, _ in tenants if has_expired)
-        last = tenants[-1][0]
+        last_tenant = tenants[-1][0]
 
 
 def survey(db: Connection, rows: Rows, cutoff_at: int) -> SweepSurvey:
     """Count the rows that a sweep would remove or keep. Reads every affected table in full."""
-    graph, children, sources = rows.graph, _child_tables(rows), list(_sources(rows))
+    graph, children, sources = rows.graph, _child_tables(rows), list(_tests_by_source(rows))
     free, held, blocked, sums = 0, 0, Counter[str](), Counter[str | _Source]()
     with_free, with_held = [], []
     for scope, counts in count_each(db, rows, scopes(db, rows, cutoff_at)):
@@ -87,10 +87,13 @@ def survey(db: Connection, rows: Rows, cutoff_at: int) -> SweepSurvey:
     for _, (totals,) in run_each(db, rows, _protected, with_held):
         sums.update(dict(zip(sources, totals, strict=True)))
     tables = [
-        TableCount(name, sums[name], db.execute(_count(graph.table(name))).scalar_one())
+        TableCount(name, sums[name], db.execute(_count_query(graph.table(name))).scalar_one())
         for name in dict.fromkeys((graph.root.table, *children))
     ]
-    holds = [HoldCount(one[0], str(one[1]), db.execute(_open(rows, one)).scalar_one(), sums[one]) for one in sources]
+    holds = [
+        HoldCount(source[0], str(source[1]), db.execute(_count_open_holds(rows, source)).scalar_one(), sums[source])
+        for source in sources
+    ]
     return SweepSurvey(ExpiredRowCounts(free, held, dict(blocked)), tables, holds)
 
 
@@ -98,17 +101,17 @@ def _child_tables(rows: Rows) -> list[str]:
     return list(dict.fromkeys(node.table for node in rows.graph.nodes[1:]))
 
 
-def _sources(rows: Rows) -> dict[_Source, list[Test]]:
-    found: dict[_Source, list[Test]] = {}
+def _tests_by_source(rows: Rows) -> dict[_Source, list[Test]]:
+    tests_by_source: dict[_Source, list[Test]] = {}
     for node, protection, test in rows.conditions.by_source:
-        found.setdefault((node.table, protection.holds, protection.unit), []).append(test)
-    return found
+        tests_by_source.setdefault((node.table, protection.holds, protection.unit), []).append(test)
+    return tests_by_source
 
 
 @built_once
 def _affected(rows: Rows, scope: Scope) -> Any:
     """Build a count of the deleted rows for each child table. A row reached by several paths counts once."""
-    found = {}
+    queries = {}
     for name in _child_tables(rows):
         table = rows.graph.table(name)
         nodes = [node for node in rows.graph.nodes[1:] if node.table == name]
@@ -120,32 +123,32 @@ def _affected(rows: Rows, scope: Scope) -> Any:
             key = [(table.c[column], rows.conditions.table.c[column]) for column in rows.graph.key]
             paths = [and_(path, ~among(key, rows.free(scope))) for path in paths]
         if len(paths) == 1:
-            found[name] = _count(table).where(*paths)
+            queries[name] = _count_query(table).where(*paths)
             continue
         # An OR of the paths would scan the table for every tenant. Instead, group the rows that no path tells apart,
         # and let UNION drop the repeated groups.
         columns = dict.fromkeys(column for link in links for column in link.columns)
         traits = [*(table.c[column] for column in columns), *(condition(link.where) for link in links if link.where)]
-        groups = sa.select(sa.func.count().label("size"), *(one.label(f"{n}trait") for n, one in enumerate(traits)))
+        groups = sa.select(sa.func.count().label("size"), *(trait.label(f"{n}trait") for n, trait in enumerate(traits)))
         groups = groups.group_by(*(sa.literal_column(str(n + 2)) for n in range(len(traits))))
         size = sa.union(*map(groups.where, paths)).subquery().c.size
-        found[name] = sa.select(sa.cast(sa.func.coalesce(sa.func.sum(size), 0), sa.BigInteger()))
-    return sa.select(*(count.correlate(None).scalar_subquery() for count in found.values()))
+        queries[name] = sa.select(sa.cast(sa.func.coalesce(sa.func.sum(size), 0), sa.BigInteger()))
+    return sa.select(*(count.correlate(None).scalar_subquery() for count in queries.values()))
 
 
 @built_once
 def _protected(rows: Rows, scope: Scope) -> Any:
-    counts = (sa.func.count().filter(or_(*tests)) for tests in _sources(rows).values())
+    counts = (sa.func.count().filter(or_(*tests)) for tests in _tests_by_source(rows).values())
     return sa.select(*counts).select_from(rows.conditions.table).where(rows.due(scope))
 
 
-def _open(rows: Rows, source: _Source) -> Any:
+def _count_open_holds(rows: Rows, source: _Source) -> Any:
     name, holds, unit = source
     if isinstance(holds, Holds):
-        return _count(open_holds(rows.graph, holds, unit))
+        return _count_query(open_holds(rows.graph, holds, unit))
     table = rows.graph.table(name)
-    return _count(table).where(flagged(holds, table, unit))
+    return _count_query(table).where(flagged(holds, table, unit))
 
 
-def _count(table: sa.FromClause) -> Any:
+def _count_query(table: sa.FromClause) -> Any:
     return sa.select(sa.func.count()).select_from(table)

@@ -15,9 +15,7 @@ import sqlalchemy as sa
 
 from redrive.access import lookup
 from redrive.access.declaration import get, operation, post
-from redrive.cleanup import archive_check, archive_report, confirmation, privileges
-from redrive.cleanup import ledger_retention as own
-from redrive.cleanup import report as evidence
+from redrive.cleanup import archive_check, archive_report, confirmation, ledger_retention, privileges, report
 from redrive.cleanup.admission import CHUNK, Queue, SweepPartition, admit, sweep_id
 from redrive.cleanup.batch import PartitionResult
 from redrive.cleanup.check import PolicyFinding, look
@@ -98,9 +96,9 @@ class Sweeps:
         self._targets = targets
         self._ledger = ledger
         self._queue = queue
-        self._standing = standing
+        self._delivery_state = standing
         self._period = period
-        self._monitor = Monitor(self._backlog)
+        self._monitor = Monitor(self._count_backlog)
         self.cleaner = Cleaner(policies, targets, ledger)
 
     @operation(
@@ -113,17 +111,19 @@ class Sweeps:
     def policy(self, name: str) -> RetentionPolicy:
         """Return a policy by name. Raises :class:`NotFound`."""
         if name == OWN_RETENTION:
-            return own.policy(self._ledger())
+            return ledger_retention.policy(self._ledger())
         if name not in self._policies:
-            known = ", ".join(sorted(self._policies))
+            defined_names = ", ".join(sorted(self._policies))
             raise NotFound(
                 f"there is no retention policy {name!r}",
                 param="policy",
-                hint=f"defined policies: {known}" if known else "add a table [cleanup.NAME] to redrive.toml",
+                hint=f"defined policies: {defined_names}"
+                if defined_names
+                else "add a table [cleanup.NAME] to redrive.toml",
             )
         return self._policies[name]
 
-    def _rule(self, name: str) -> RetentionPolicy:
+    def _cleanup_policy(self, name: str) -> RetentionPolicy:
         """Return a cleanup policy by name. Raises :class:`InvalidInput` for the name reserved for ledger retention."""
         if name == OWN_RETENTION:
             raise InvalidInput(
@@ -209,35 +209,35 @@ class Sweeps:
     @explained()
     def check(self, policy: str | None = None, *, actor: str = "library") -> Sequence[PolicyFinding]:
         """Check one policy, or all of them, against the live schema. See also :meth:`impact`."""
-        found: list[PolicyFinding] = []
+        all_findings: list[PolicyFinding] = []
         checked: set[SweptDatabase] = set()
-        for rule in self._policies.values() if policy is None else [self._rule(policy)]:
-            with self._targets.of(rule).trying() as db:
-                findings = list(look(db, rule))
+        for cleanup_policy in self._policies.values() if policy is None else [self._cleanup_policy(policy)]:
+            with self._targets.of(cleanup_policy).trying() as db:
+                findings = list(look(db, cleanup_policy))
                 if not any(finding.stops for finding in findings):
-                    findings += archive_check.findings(db, rule)
-                if self._targets.of(rule) not in checked:
-                    findings += archive_check.abandoned(db, rule)
-            checked.add(self._targets.of(rule))
-            found += findings
-        return found
+                    findings += archive_check.findings(db, cleanup_policy)
+                if self._targets.of(cleanup_policy) not in checked:
+                    findings += archive_check.abandoned(db, cleanup_policy)
+            checked.add(self._targets.of(cleanup_policy))
+            all_findings += findings
+        return all_findings
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/impact", "measure_sweep"))
     @explained()
     def impact(self, policy: str, at: datetime | None = None, *, actor: str = "library") -> Impact:
         """Return a sweep's cutoff, its effect on each table, and the open holds. Reads the affected tables in full."""
-        return self._impact(self._rule(policy), self._due(at))
+        return self._measure_impact(self._cleanup_policy(policy), self._resolve_due_at(at))
 
-    def _impact(self, rule: RetentionPolicy, due_at: int) -> Impact:
-        target = self._targets.of(rule)
-        rows = target.rows(_undivided(rule))
+    def _measure_impact(self, policy: RetentionPolicy, due_at: int) -> Impact:
+        target = self._targets.of(policy)
+        rows = target.rows(_undivided(policy))
         with target.reading(snapshot=True) as db:
-            for _, what, hint in privileges.missing(db, privileges.to_count(rows.graph)):
-                raise ConfigError(what, param="cleanup", hint=hint)
+            for _, message, hint in privileges.missing(db, privileges.to_count(rows.graph)):
+                raise ConfigError(message, param="cleanup", hint=hint)
             return replace(
-                measure(db, rows, due_at - rule.keep_us),
-                upper_bound=rule.divide is not None,
-                archive_us=rule.archive_us,
+                measure(db, rows, due_at - policy.keep_us),
+                upper_bound=policy.divide is not None,
+                archive_us=policy.archive_us,
             )
 
     @operation(Role.VIEWER, "view sweeps")
@@ -245,11 +245,11 @@ class Sweeps:
         self, policy: str, at: datetime | None = None, after: str | None = None, *, actor: str = "library"
     ) -> Iterator[TenantBacklog]:
         """Count each tenant's expired rows, optionally starting ``after`` a tenant. Deletes and locks no rows."""
-        rule = self._rule(policy)
-        target = self._targets.of(rule)
+        cleanup_policy = self._cleanup_policy(policy)
+        target = self._targets.of(cleanup_policy)
         with explained():
-            rows, cutoff_at = target.rows(rule), self._due(at) - rule.keep_us
-        if rule.divide is not None:
+            rows, cutoff_at = target.rows(cleanup_policy), self._resolve_due_at(at) - cleanup_policy.keep_us
+        if cleanup_policy.divide is not None:
             totals = defaultdict[str, Counter[str]](Counter)
             with explained(), target.reading() as db:
                 for scope in scopes(db, rows, cutoff_at):
@@ -257,35 +257,37 @@ class Sweeps:
                         totals[str(scope.tenant)].update(eligible=counts.due, held=counts.held, blocked=counts.blocked)
             yield from (TenantBacklog(name, **totals[name]) for name in sorted(totals))
             return
-        last: Value | None = after
+        last_tenant: Value | None = after
         while True:
             with explained(), target.reading() as db:
-                tenants = db.execute(*rows.tenants(last, cutoff_at, CHUNK)).all()
+                tenants = db.execute(*rows.tenants(last_tenant, cutoff_at, CHUNK)).all()
                 expired = (Scope(tenant, cutoff_at) for tenant, has_old_rows, _ in tenants if has_old_rows)
                 for scope, counts in count_each(db, rows, expired):
                     yield TenantBacklog(str(scope.tenant), counts.due, counts.held, counts.blocked)
             if not tenants:
                 return
-            last = tenants[-1][0]
+            last_tenant = tenants[-1][0]
 
     @operation(Role.VIEWER, "view sweeps")
     @explained()
     def explain(self, policy: str, at: datetime | None = None, *, actor: str = "library") -> Sequence[str]:
         """Return the query plan of a batch for the first tenant that has expired rows."""
-        rule = self._rule(policy)
-        target = self._targets.of(rule)
-        rows, cutoff_at = target.rows(rule), self._due(at) - rule.keep_us
-        first = next((one.tenant for one in self.plan(policy, at)), "")
+        cleanup_policy = self._cleanup_policy(policy)
+        target = self._targets.of(cleanup_policy)
+        rows, cutoff_at = target.rows(cleanup_policy), self._resolve_due_at(at) - cleanup_policy.keep_us
+        first_tenant = next((due.tenant for due in self.plan(policy, at)), "")
         with target.reading() as db:
-            return explain(db, *first_statement(db, rows, rule, Scope(first, cutoff_at), rule.batch))
+            return explain(
+                db, *first_statement(db, rows, cleanup_policy, Scope(first_tenant, cutoff_at), cleanup_policy.batch)
+            )
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/forecast", "forecast_sweep"))
     @explained()
     def forecast(self, policy: str, *, actor: str = "library") -> Forecast:
         """Estimate the duration of the policy's next sweep."""
-        rule = self._rule(policy)
-        target = self._targets.of(rule)
-        return forecast(target, rule, self._ledger(), self._period(policy))
+        cleanup_policy = self._cleanup_policy(policy)
+        target = self._targets.of(cleanup_policy)
+        return forecast(target, cleanup_policy, self._ledger(), self._period(policy))
 
     # Running.
 
@@ -297,27 +299,27 @@ class Sweeps:
         ``at`` names the sweep and is the time from which ages are counted, by default now. A sweep that exceeds
         ``max_share`` is returned with ``awaits_confirmation`` set. Raises :class:`ConfigError` if :meth:`check` fails.
         """
-        rule, due_at = self._rule(policy), self._due(at)
-        target = self._targets.of(rule)
-        self._require_ready(rule)
-        sweep, stop = sweep_id(policy, due_at), self._over_limit(rule, due_at)
+        cleanup_policy, due_at = self._cleanup_policy(policy), self._resolve_due_at(at)
+        target = self._targets.of(cleanup_policy)
+        self._require_ready(cleanup_policy)
+        sweep, stop_reason = sweep_id(policy, due_at), self._over_limit(cleanup_policy, due_at)
         if actor is not None:
             self._audit("sweep.run", sweep, None, actor)
-        found = self.show(admit(target, rule, due_at, self._now, self._queue, stop))
+        sweep_view = self.show(admit(target, cleanup_policy, due_at, self._now, self._queue, stop_reason))
         if actor is None:  # unattended, so the log is the only place to warn
-            if warning := short_period(rule):
+            if warning := short_period(cleanup_policy):
                 _log.warning("%s: %s", sweep, warning)
-            if found.awaits_confirmation:
-                _log.warning("%s awaits confirmation: %s", sweep, found.problem)
-        return found
+            if sweep_view.awaits_confirmation:
+                _log.warning("%s awaits confirmation: %s", sweep, sweep_view.problem)
+        return sweep_view
 
-    def _require_ready(self, rule: RetentionPolicy) -> None:
-        for finding in self.check(rule.name):
+    def _require_ready(self, policy: RetentionPolicy) -> None:
+        for finding in self.check(policy.name):
             if finding.stops:
                 raise ConfigError(finding.what, param="cleanup", hint=finding.hint)
 
-    def _over_limit(self, rule: RetentionPolicy, due_at: int) -> str | None:
-        return None if rule.max_share is None else self._impact(rule, due_at).over_limit
+    def _over_limit(self, policy: RetentionPolicy, due_at: int) -> str | None:
+        return None if policy.max_share is None else self._measure_impact(policy, due_at).over_limit
 
     @operation(Role.ADMIN, "confirm sweeps", endpoint=post("/sweeps/{sweep}/confirm", "confirm_sweep"))
     @explained()
@@ -327,23 +329,23 @@ class Sweeps:
         Raises :class:`Conflict` if the sweep does not await confirmation, or if its policy has changed.
         """
         check_reason(reason)
-        rule, target = self._of(sweep)
-        self._require_ready(rule)
+        policy, target = self._policy_and_target(sweep)
+        self._require_ready(policy)
         with target.reading() as db:
-            due_at = confirmation.pending(db, rule, sweep).due_at
-        counts = {one.table: one.affected for one in self._impact(rule, due_at).tables}
+            due_at = confirmation.pending(db, policy, sweep).due_at
+        counts = {impact.table: impact.affected for impact in self._measure_impact(policy, due_at).tables}
         # The ledger may be another database. Write to it first, so that no deletion lacks its audit entry.
         self._audit("sweep.confirmed", sweep, reason, actor, json.dumps(counts))
         with target.writing(lock_ms=PATIENT_MS) as db:
-            confirmation.grant(db, rule, sweep)
-        return self.show(admit(target, rule, due_at, self._now, self._queue))
+            confirmation.grant(db, policy, sweep)
+        return self.show(admit(target, policy, due_at, self._now, self._queue))
 
     @operation(Role.OPERATOR, "cancel sweeps", endpoint=post("/sweeps/{sweep}/cancel", "cancel_sweep"))
     @explained()
     def cancel(self, sweep: str, *, reason: str, actor: str = "library") -> SweepView:
         """Cancel a sweep. It deletes nothing after this method returns."""
         check_reason(reason)
-        _, target = self._of(sweep)
+        _, target = self._policy_and_target(sweep)
         with target.writing(lock_ms=PATIENT_MS) as db:
             stop_batches(db, sweep)
             row = row_of(db, sweep)
@@ -351,8 +353,12 @@ class Sweeps:
                 raise Conflict(f"{sweep} is already cancelled", param="sweep")
             if view(db, row).ended_at is not None:
                 raise Conflict(f"{sweep} has ended: there is nothing left to cancel", param="sweep")
-            told = {"cancelled_at": self._now(), "cancelled_by": check_label(actor, "actor"), "cancelled_why": reason}
-            db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep).values(**told))
+            cancellation = {
+                "cancelled_at": self._now(),
+                "cancelled_by": check_label(actor, "actor"),
+                "cancelled_why": reason,
+            }
+            db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep).values(**cancellation))
         self._audit("sweep.cancelled", sweep, reason, actor)
         return self.show(sweep)
 
@@ -364,50 +370,64 @@ class Sweeps:
         Unfinished partitions are enqueued again, in case the ledger was restored from a backup. A sweep that was
         cancelled before it started is checked against ``max_share`` again.
         """
-        rule, target = self._of(sweep)
+        policy, target = self._policy_and_target(sweep)
         with target.reading() as db:
             row = row_of(db, sweep)
         if awaits_confirmation(row):
             hint = f"run: redrive sweep confirm {sweep} --reason TEXT"
             raise Conflict(f"{sweep} awaits confirmation: {row.cancelled_why}", param="sweep", hint=hint)
-        if row.cancelled_at is not None and not row.queued and (stop := self._over_limit(rule, row.due_at)):
+        if row.cancelled_at is not None and not row.queued and (stop_reason := self._over_limit(policy, row.due_at)):
             with target.writing(lock_ms=PATIENT_MS) as db:
-                confirmation.request_again(db, sweep, stop)
+                confirmation.request_again(db, sweep, stop_reason)
             self._audit("sweep.resumed", sweep, reason, actor)
             return self.show(sweep)
-        last: int | None = 0
-        while last is not None:  # one transaction per page, because each blocks other writers on SQLite
+        last_number: int | None = 0
+        while last_number is not None:  # one transaction per page, because each blocks other writers on SQLite
             with target.writing(lock_ms=PATIENT_MS) as db:
                 admit_alone(db, sweep)
                 stop_batches(db, sweep)
                 row = row_of(db, sweep)
-                last = self._reopen(db, row, last)
+                last_number = self._reopen_partitions(db, row, last_number)
         self._audit("sweep.resumed", sweep, reason, actor)
-        return self.show(admit(target, rule, row.due_at, self._now, self._queue))
+        return self.show(admit(target, policy, row.due_at, self._now, self._queue))
 
     @staticmethod
-    def _reopen(db: sa.Connection, sweep: Any, last: int) -> int | None:
+    def _reopen_partitions(db: sa.Connection, sweep: Any, last_number: int) -> int | None:
         """Reset the next page of cancelled or disabled partitions to run as new jobs, and return the last one's number.
 
-        If none follow ``last``, mark the sweep for readmission and return None.
+        If none follow ``last_number``, mark the sweep for readmission and return None.
         """
-        part = PARTITION.c
-        columns = part.delivery, part.number, part.round, part.tenant, part.bounds
-        ended = part.sweep == sweep.sweep, part.result.in_((PartitionResult.CANCELLED, PartitionResult.DISABLED))
-        page = sa.select(*columns).where(*ended, part.number > last).order_by(part.number).limit(CHUNK)
-        found = db.execute(page).all()
-        for delivery, number, round_, tenant, bounds in found:
-            again = SweepPartition(sweep.policy, sweep.sweep, number, round_ + 1, tenant, bounds.get("key"))
-            new = {"delivery": again.delivery, "round": again.round, "fence": 0}
-            new |= dict.fromkeys(("result", "ended_at", "differs_at", "problem"))
-            db.execute(sa.update(PARTITION).where(part.delivery == delivery).values(**new))
-        if found:
-            return int(found[-1].number)
-        open_ = part.sweep == sweep.sweep, part.result.is_(None)
-        first = db.scalar(sa.select(sa.func.min(part.number)).where(*open_))
-        if first or sweep.cancelled_at is not None:
+        partition_columns = PARTITION.c
+        columns = (
+            partition_columns.delivery,
+            partition_columns.number,
+            partition_columns.round,
+            partition_columns.tenant,
+            partition_columns.bounds,
+        )
+        is_stopped = (
+            partition_columns.sweep == sweep.sweep,
+            partition_columns.result.in_((PartitionResult.CANCELLED, PartitionResult.DISABLED)),
+        )
+        page_query = (
+            sa.select(*columns)
+            .where(*is_stopped, partition_columns.number > last_number)
+            .order_by(partition_columns.number)
+            .limit(CHUNK)
+        )
+        partitions = db.execute(page_query).all()
+        for delivery, number, round_, tenant, bounds in partitions:
+            next_round = SweepPartition(sweep.policy, sweep.sweep, number, round_ + 1, tenant, bounds.get("key"))
+            changes = {"delivery": next_round.delivery, "round": next_round.round, "fence": 0}
+            changes |= dict.fromkeys(("result", "ended_at", "differs_at", "problem"))
+            db.execute(sa.update(PARTITION).where(partition_columns.delivery == delivery).values(**changes))
+        if partitions:
+            return int(partitions[-1].number)
+        is_open = partition_columns.sweep == sweep.sweep, partition_columns.result.is_(None)
+        first_open = db.scalar(sa.select(sa.func.min(partition_columns.number)).where(*is_open))
+        if first_open or sweep.cancelled_at is not None:
             cleared = dict.fromkeys(("cancelled_at", "cancelled_by", "cancelled_why", "admitted_at"))
-            queued = {"queued": first - 1} if first else {}
+            queued = {"queued": first_open - 1} if first_open else {}
             db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep.sweep).values(**cleared, **queued))
         return None
 
@@ -459,19 +479,19 @@ class Sweeps:
             Conflict: The sweep has no archive, or a sweep that could delete the restored rows is starting.
         """
         check_reason(reason)
-        rule, target, tenants = self._archive_of(sweep, tenant, actor)
+        policy, target, tenants = self._archive_of(sweep, tenant, actor)
         scope = {"tenants": None if tenants is None else sorted(tenants)}
         options = RestoreOptions(discard_dropped_columns, allow_cross_tenant)
         # The ledger may be another database. Write to it first, so that no restored row lacks an audit entry.
         self._audit("sweep.restore", sweep, reason, actor, json.dumps(scope | options._asdict()))
         with target.reading() as db:
             tables = {last_name(layout.table) for layout in archive_report.layouts(db, sweep, tenants)}
-        deleters = {rule.name, *(peer.name for peer in rule.peers if last_name(peer.table) in tables)}
-        stopped = stop_partitions(target, sweep, tenants, deleters, self._now())
-        report = Restore(target, rule, sweep, options, preview=False).run(tenants)
+        deleting_policies = {policy.name, *(peer.name for peer in policy.peers if last_name(peer.table) in tables)}
+        stopped_count = stop_partitions(target, sweep, tenants, deleting_policies, self._now())
+        report = Restore(target, policy, sweep, options, preview=False).run(tenants)
         counts = {"restored": report.restored, "rows": report.rows, "conflicted": report.conflicted}
         self._audit("sweep.restored", sweep, reason, actor, json.dumps(scope | counts))
-        return replace(report, stopped_partitions=stopped)
+        return replace(report, stopped_partitions=stopped_count)
 
     @operation(Role.ADMIN, "export sweep archives")
     @explained()
@@ -495,12 +515,12 @@ class Sweeps:
         self, sweep: str, tenant: str | None, actor: str
     ) -> tuple[RetentionPolicy, SweptDatabase, frozenset[str] | None]:
         """Return an archived sweep's policy and database, and the tenants that a call covers. None means all."""
-        tenants, (rule, target) = lookup.tenants(actor, tenant), self._of(sweep)
+        tenants, (policy, target) = lookup.tenants(actor, tenant), self._policy_and_target(sweep)
         with target.reading() as db:
             check_installed(db)
             row_of(db, sweep)
             archive_report.require(db, sweep, tenants)
-        return rule, target, tenants
+        return policy, target, tenants
 
     # Reporting.
 
@@ -511,43 +531,45 @@ class Sweeps:
     ) -> Sequence[SweepView]:
         """List sweeps and ledger purges, newest first. ``after`` is the last ID of the previous page."""
         try:
-            seen = None if after is None else _order(self.show(after))
+            cursor = None if after is None else _sort_key(self.show(after))
         except NotFound:
             raise InvalidInput("the 'after' parameter must be a sweep ID", param="after") from None
         if policy == OWN_RETENTION:
-            return own.latest(self._ledger(), limit, seen)
+            return ledger_retention.latest(self._ledger(), limit, cursor)
         if policy is not None:
             self.policy(policy)
-        found = [] if policy else own.latest(self._ledger(), limit, seen)
-        for target, policies in self._by_target():
-            names = [one.name for one in policies if policy in (None, one.name)]
+        sweeps = [] if policy else ledger_retention.latest(self._ledger(), limit, cursor)
+        for target, policies in self._policies_by_target():
+            names = [candidate.name for candidate in policies if policy in (None, candidate.name)]
             with target.reading() as db:
                 check_installed(db)
-                newest = sa.select(SWEEP).where(SWEEP.c.policy.in_(names)).order_by(SWEEP.c.due_at.desc())
-                if seen is not None:
-                    newest = newest.where(SWEEP.c.due_at <= seen[0])
+                query = sa.select(SWEEP).where(SWEEP.c.policy.in_(names)).order_by(SWEEP.c.due_at.desc())
+                if cursor is not None:
+                    query = query.where(SWEEP.c.due_at <= cursor[0])
                 # Up to one sweep per policy shares the cursor's due time and may be filtered out below.
-                found += [self._view(db, row) for row in db.execute(newest.limit(limit + len(names))).all()]
-        return sorted((one for one in found if seen is None or _order(one) < seen), key=_order, reverse=True)[:limit]
+                sweeps += [self._build_view(db, row) for row in db.execute(query.limit(limit + len(names))).all()]
+        return sorted(
+            (sweep for sweep in sweeps if cursor is None or _sort_key(sweep) < cursor), key=_sort_key, reverse=True
+        )[:limit]
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/{sweep}", "show_sweep"))
     @explained()
     def show(self, sweep: str, *, actor: str = "library") -> SweepView:
         """Return a sweep's current state. Raises :class:`NotFound`."""
-        if own.is_one(sweep):
-            return own.show(self._ledger(), sweep)
-        _, target = self._of(sweep)
+        if ledger_retention.is_one(sweep):
+            return ledger_retention.show(self._ledger(), sweep)
+        _, target = self._policy_and_target(sweep)
         with target.reading() as db:
             check_installed(db)
-            return self._view(db, row_of(db, sweep))
+            return self._build_view(db, row_of(db, sweep))
 
-    def _view(self, db: sa.Connection, row: Any) -> SweepView:
-        found = view(db, row)
+    def _build_view(self, db: sa.Connection, row: Any) -> SweepView:
+        sweep_view = view(db, row)
         if {"archive", "after_delete"} & set(re.split("[ ;]", row.subject)):  # otherwise the role may lack access
-            found = replace(found, archive=archive_report.summary(db, row.sweep))
-        if found.ended_at is not None or row.cancelled_at is not None:
-            return found
-        return replace(found, problem=evidence.broken(db, found.id, self._standing) or found.problem)
+            sweep_view = replace(sweep_view, archive=archive_report.summary(db, row.sweep))
+        if sweep_view.ended_at is not None or row.cancelled_at is not None:
+            return sweep_view
+        return replace(sweep_view, problem=report.broken(db, sweep_view.id, self._delivery_state) or sweep_view.problem)
 
     def describe_problem(self, policy: str) -> str | None:
         """Return the reason why a policy's latest sweep needs an operator, or None if it does not."""
@@ -562,59 +584,61 @@ class Sweeps:
 
     def backlogs(self) -> Mapping[str, SweepBacklog | None]:
         """Return each enabled policy's overdue rows and last complete sweep, or None where they are unavailable."""
-        return self._monitor.read(name for name, rule in self._policies.items() if rule.enabled)
+        return self._monitor.read(name for name, policy in self._policies.items() if policy.enabled)
 
     @explained()
-    def _backlog(self, policy: str) -> SweepBacklog:
-        rule, target = self._of(policy)
-        rows, cutoff_at = target.rows(_undivided(rule)), self._due(None) - rule.keep_us
+    def _count_backlog(self, policy: str) -> SweepBacklog:
+        cleanup_policy, target = self._policy_and_target(policy)
+        rows, cutoff_at = target.rows(_undivided(cleanup_policy)), self._resolve_due_at(None) - cleanup_policy.keep_us
         with target.reading(statement_ms=LONG_MS) as db:
             overdue = sum(counts.due - counts.held for _, counts in count_each(db, rows, scopes(db, rows, cutoff_at)))
-            return SweepBacklog(overdue, evidence.last_complete(db, policy))
+            return SweepBacklog(overdue, report.last_complete(db, policy))
 
     @operation(Role.VIEWER, "view sweeps")
     def tenants(self, sweep: str, after: str | None = None, *, actor: str = "library") -> Iterator[TenantView]:
         """Yield each tenant's result, optionally starting ``after`` a tenant. Ledger purges are grouped by state."""
-        if own.is_one(sweep):
-            ends = list(own.ends(self._ledger(), sweep))
-            yield from ends[next((place for place, end in enumerate(ends, 1) if end.tenant == after), 0) :]
+        if ledger_retention.is_one(sweep):
+            state_counts = list(ledger_retention.ends(self._ledger(), sweep))
+            yield from state_counts[
+                next((position for position, entry in enumerate(state_counts, 1) if entry.tenant == after), 0) :
+            ]
             return
-        rule, target = self._of(sweep)
+        policy, target = self._policy_and_target(sweep)
         with explained(), target.reading(snapshot=True) as db:
-            yield from evidence.tenants(db, rule, target.rows(rule), sweep, self._standing, after)
+            yield from report.tenants(db, policy, target.rows(policy), sweep, self._delivery_state, after)
 
     @explained()
     def describe_failure(self, one: SweepView) -> str | None:
         """Describe a partition of an unfinished sweep that will not be retried, if there is one."""
-        if own.is_one(one.id) or one.ended_at is not None or one.cancelled_at is not None:
+        if ledger_retention.is_one(one.id) or one.ended_at is not None or one.cancelled_at is not None:
             return None
-        _, target = self._of(one.id)
+        _, target = self._policy_and_target(one.id)
         with target.reading() as db:
-            return evidence.broken(db, one.id, self._standing)
+            return report.broken(db, one.id, self._delivery_state)
 
     @operation(Role.VIEWER, "view sweeps")
     @explained()
     def receipts(self, sweep: str, *, actor: str = "library") -> int:
         """Count a sweep's receipts. Ledger purges have none."""
-        if own.is_one(sweep):
+        if ledger_retention.is_one(sweep):
             return 0
-        _, target = self._of(sweep)
+        _, target = self._policy_and_target(sweep)
         with target.reading() as db:
-            return evidence.receipts(db, sweep)
+            return report.receipts(db, sweep)
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/{sweep}/proof", "verify_sweep"))
     @explained()
     def verify(self, sweep: str, *, actor: str = "library") -> ReceiptVerification:
         """Verify the chain and totals of a sweep's receipts."""
-        _, target = self._of(sweep)
+        _, target = self._policy_and_target(sweep)
         with target.reading(snapshot=True) as db:
             check_installed(db)
-            return evidence.prove(db, sweep)
+            return report.prove(db, sweep)
 
     def _now(self) -> int:
         return self._ledger().estimate()
 
-    def _due(self, at: datetime | None) -> int:
+    def _resolve_due_at(self, at: datetime | None) -> int:
         now = self._now()
         due_at = (now if at is None else utc_us(at)) // SECOND * SECOND
         if due_at > now:
@@ -626,15 +650,15 @@ class Sweeps:
             lambda tx, now: append_audit(tx, now, actor, action, f"sweep {sweep}", reason, None, after)
         )
 
-    def _of(self, sweep: str) -> tuple[RetentionPolicy, SweptDatabase]:
-        rule = self._rule(sweep.partition(":")[0])
-        return rule, self._targets.of(rule)
+    def _policy_and_target(self, sweep: str) -> tuple[RetentionPolicy, SweptDatabase]:
+        policy = self._cleanup_policy(sweep.partition(":")[0])
+        return policy, self._targets.of(policy)
 
-    def _by_target(self) -> Iterator[tuple[SweptDatabase, list[RetentionPolicy]]]:
-        found: dict[SweptDatabase, list[RetentionPolicy]] = {}
+    def _policies_by_target(self) -> Iterator[tuple[SweptDatabase, list[RetentionPolicy]]]:
+        policies_by_target: dict[SweptDatabase, list[RetentionPolicy]] = {}
         for policy in self._policies.values():
-            found.setdefault(self._targets.of(policy), []).append(policy)
-        yield from found.items()
+            policies_by_target.setdefault(self._targets.of(policy), []).append(policy)
+        yield from policies_by_target.items()
 
 
 def _undivided(policy: RetentionPolicy) -> RetentionPolicy:
@@ -645,6 +669,6 @@ def _undivided(policy: RetentionPolicy) -> RetentionPolicy:
     return replace(policy, divide=None)
 
 
-def _order(one: SweepView) -> tuple[int, str]:
+def _sort_key(sweep: SweepView) -> tuple[int, str]:
     """Return a sweep's sort key."""
-    return one.due_at, one.id
+    return sweep.due_at, sweep.id

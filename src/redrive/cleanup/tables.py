@@ -26,7 +26,7 @@ from redrive.errors import ConfigError
 from redrive.ledger.statements import read
 from redrive.ledger.tx import Dialect
 
-_ours: Final = MetaData()
+_metadata: Final = MetaData()
 _FRAGMENTS: Final = ("required_triggers", "own_schema", "search_path")
 _MOVED: Final = {
     "install": "installation",
@@ -36,15 +36,15 @@ _MOVED: Final = {
 }
 
 
-def _column(name: str, kind: Any, **more: Any) -> Column[Any]:
-    return Column(name, kind, nullable=False, **more)
+def _required_column(name: str, column_type: Any, **options: Any) -> Column[Any]:
+    return Column(name, column_type, nullable=False, **options)
 
 
 HOLD_CHANGE: Final = Table(
     "redrive_hold_change",
-    _ours,
-    _column("tenant", Text),
-    _column("changes", BigInteger),
+    _metadata,
+    _required_column("tenant", Text),
+    _required_column("changes", BigInteger),
 )
 """Counts inserts and updates of each tenant's holds. A receipt records the count that its batch saw.
 
@@ -53,19 +53,19 @@ The count is the sum of the tenant's rows. The primary key depends on the dialec
 
 SWEEP: Final = Table(
     "redrive_sweep",
-    _ours,
+    _metadata,
     Column("sweep", Text, primary_key=True),
-    _column("policy", Text),
-    _column("policy_version", Text),
-    _column("subject", Text),
-    _column("due_at", BigInteger),
-    _column("admitted_cutoff_at", BigInteger),
-    _column("cutoff_at", BigInteger),  # only ever lowered
-    _column("secret", Text),  # HMAC key for receipts
-    _column("began_at", BigInteger),
+    _required_column("policy", Text),
+    _required_column("policy_version", Text),
+    _required_column("subject", Text),
+    _required_column("due_at", BigInteger),
+    _required_column("admitted_cutoff_at", BigInteger),
+    _required_column("cutoff_at", BigInteger),  # only ever lowered
+    _required_column("secret", Text),  # HMAC key for receipts
+    _required_column("began_at", BigInteger),
     Column("listed", JSON(none_as_null=True)),  # listing progress: a tenant and a position in its rows
-    _column("partitions", Integer),
-    _column("queued", Integer),  # partitions enqueued on the ledger
+    _required_column("partitions", Integer),
+    _required_column("queued", Integer),  # partitions enqueued on the ledger
     Column("admitted_at", BigInteger),
     Column("cancelled_at", BigInteger),
     Column("cancelled_by", Text),
@@ -75,21 +75,21 @@ SWEEP: Final = Table(
 
 PARTITION: Final = Table(
     "redrive_partition",
-    _ours,
+    _metadata,
     Column("delivery", Text, primary_key=True),
-    _column("sweep", Text),
-    _column("number", Integer),
-    _column("round", Integer),  # incremented on resume, which needs a new delivery
-    _column("tenant", Text),
-    _column("bounds", JSON),
-    _column("fence", BigInteger),
+    _required_column("sweep", Text),
+    _required_column("number", Integer),
+    _required_column("round", Integer),  # incremented on resume, which needs a new delivery
+    _required_column("tenant", Text),
+    _required_column("bounds", JSON),
+    _required_column("fence", BigInteger),
     Column("cursor", JSON(none_as_null=True)),
-    _column("batches", Integer),
-    _column("deleted", BigInteger),
-    _column("children", BigInteger),
-    _column("held", BigInteger),
-    _column("narrowed", BigInteger),
-    _column("digest", Text),
+    _required_column("batches", Integer),
+    _required_column("deleted", BigInteger),
+    _required_column("children", BigInteger),
+    _required_column("held", BigInteger),
+    _required_column("narrowed", BigInteger),
+    _required_column("digest", Text),
     Column("result", Text),
     Column("problem", Text),
     Column("began_at", BigInteger),
@@ -104,27 +104,27 @@ PARTITION: Final = Table(
 
 RECEIPT: Final = Table(
     "redrive_receipt",
-    _ours,
+    _metadata,
     Column("sweep", Text, primary_key=True),
     Column("partition", Integer, primary_key=True),
     Column("number", Integer, primary_key=True),
-    _column("at", BigInteger),
-    _column("policy_version", Text),
+    _required_column("at", BigInteger),
+    _required_column("policy_version", Text),
     Column("hold_version", BigInteger),
-    _column("cutoff_at", BigInteger),
-    _column("deleted", Integer),
-    _column("children", Integer),
-    _column("ids", Text),  # HMAC-SHA-256 of the sorted keys, keyed by the sweep's secret
-    _column("digest", Text),  # covers this receipt and the previous digest
+    _required_column("cutoff_at", BigInteger),
+    _required_column("deleted", Integer),
+    _required_column("children", Integer),
+    _required_column("ids", Text),  # HMAC-SHA-256 of the sorted keys, keyed by the sweep's secret
+    _required_column("digest", Text),  # covers this receipt and the previous digest
 )
 """One row per batch that deleted anything."""
 
 GUARD: Final = Table(
     "redrive_guard",
     MetaData(),  # workers do not need this table
-    _column("policy", Text),
-    _column("table_name", Text),
-    _column("trigger_name", Text),
+    _required_column("policy", Text),
+    _required_column("table_name", Text),
+    _required_column("trigger_name", Text),
 )
 """The triggers that each policy needs, so that one application's installation does not remove another's.
 
@@ -154,7 +154,7 @@ def compose(name: str, dialect: Dialect = "postgres", /, **parts: str) -> str:
 
 
 @contextmanager
-def _setting(db: Connection, name: str, value: str) -> Iterator[None]:
+def _temporary_setting(db: Connection, name: str, value: str) -> Iterator[None]:
     """Change a PostgreSQL setting within a block. After an error, the rollback restores it."""
     previous = db.scalar(sa.select(sa.func.current_setting(name)))
     db.execute(sa.select(sa.func.set_config(name, value, True)))
@@ -171,7 +171,7 @@ def keeping_locks(db: Connection) -> Iterator[None]:
     if dialect_of(db) == "sqlite":
         yield
         return
-    with _setting(db, "idle_in_transaction_session_timeout", "0"), db.begin_nested():
+    with _temporary_setting(db, "idle_in_transaction_session_timeout", "0"), db.begin_nested():
         yield
 
 
@@ -203,20 +203,24 @@ def missing_columns(db: Connection, tables: Sequence[Table]) -> list[Column[Any]
 def check_installed(db: Connection, policy: RetentionPolicy | None = None) -> None:
     """Raise :class:`ConfigError` unless the tables that every sweep needs, and those of ``policy``, are up to date."""
     optional = [] if policy is None else tables_for(policy)
-    for column in missing_columns(db, [*_ours.sorted_tables, *optional])[:1]:
+    for column in missing_columns(db, [*_metadata.sorted_tables, *optional])[:1]:
         check_schema_access(db)
         table = column.table
-        what = f"table {table.name}" if column is next(iter(table.c)) else f"column {table.name}.{column.name}"
-        raise ConfigError(f"the swept database has no {what}", param="cleanup", hint="run: redrive retention install")
+        missing_object = (
+            f"table {table.name}" if column is next(iter(table.c)) else f"column {table.name}.{column.name}"
+        )
+        raise ConfigError(
+            f"the swept database has no {missing_object}", param="cleanup", hint="run: redrive retention install"
+        )
 
 
 def check_schema_access(db: Connection) -> None:
     """Raise :class:`ConfigError` if the role lacks USAGE on a schema it needs. The search path skips it silently."""
     if dialect_of(db) == "postgres" and (denied := db.execute(statement("denied_schema")).first()):
-        on = f"SCHEMA {denied.schema} TO {denied.role}"
-        hint = f"GRANT USAGE ON {on}"
+        grant_target = f"SCHEMA {denied.schema} TO {denied.role}"
+        hint = f"GRANT USAGE ON {grant_target}"
         if denied.is_ours:
-            hint += f"; GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN {on}"
+            hint += f"; GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN {grant_target}"
         raise ConfigError(f"role {denied.role} cannot access the schema {denied.schema}", param="cleanup", hint=hint)
 
 

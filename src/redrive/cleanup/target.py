@@ -34,7 +34,7 @@ KNOWN_S: Final = 60.0
 """How long a worker caches reflected columns and foreign keys."""
 LEAVES: Final = 0.5
 """The pause for other SQLite writers after a transaction, as a fraction of its duration."""
-_READS: Final = "redrive_reads"
+_READ_ONLY_OPTION: Final = "redrive_reads"
 
 
 class SweptDatabaseError(RedriveError):
@@ -50,13 +50,13 @@ def explained() -> Iterator[None]:
     try:
         yield
     except sa.exc.DBAPIError as exc:
-        words = str(exc.orig).partition("\n")[0]
+        message = str(exc.orig).partition("\n")[0]
         hint = "nothing was deleted; check the policy's database option, which defaults to the ledger's database"
         if in_the_way(exc):
             hint = "the table is locked or busy; try again later"
-        elif denied := re.fullmatch("permission denied for schema (.+)", words):
+        elif denied := re.fullmatch("permission denied for schema (.+)", message):
             hint = f'GRANT USAGE ON SCHEMA "{denied[1]}" TO the role that redrive connects as'
-        raise SweptDatabaseError(f"error from the swept database: {words}", param="cleanup", hint=hint) from exc
+        raise SweptDatabaseError(f"error from the swept database: {message}", param="cleanup", hint=hint) from exc
 
 
 class SqliteWriteLock:
@@ -67,14 +67,14 @@ class SqliteWriteLock:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._begun = 0.0
+        self._started_at = 0.0
 
     def __enter__(self) -> None:
         self._lock.acquire()
-        self._begun = time.monotonic()
+        self._started_at = time.monotonic()
 
     def __exit__(self, *exc: object) -> None:
-        time.sleep(LEAVES * (time.monotonic() - self._begun))
+        time.sleep(LEAVES * (time.monotonic() - self._started_at))
         self._lock.release()
 
 
@@ -82,9 +82,11 @@ class SweptDatabase:
     """One swept database. Thread-safe."""
 
     def __init__(self, url: str, ledger: str) -> None:
-        self._engine = _postgres(url) if is_postgres(url) else _sqlite(url, of_ledger=_is_file_of(url, ledger))
+        self._engine = (
+            _postgres_engine(url) if is_postgres(url) else _sqlite_engine(url, of_ledger=_is_ledger_file(url, ledger))
+        )
         self._rows: dict[RetentionPolicy, tuple[float, Rows]] = {}
-        self._turn: AbstractContextManager[Any] = nullcontext() if is_postgres(url) else SqliteWriteLock()
+        self._write_turn: AbstractContextManager[Any] = nullcontext() if is_postgres(url) else SqliteWriteLock()
         self._url = url
         fork.in_child(self, SweptDatabase._after_fork)
         if not is_postgres(url):
@@ -100,7 +102,7 @@ class SweptDatabase:
 
             leave_to_parent()
         else:
-            self._turn = SqliteWriteLock()
+            self._write_turn = SqliteWriteLock()
             begin_anew(self._url)
 
     @contextmanager
@@ -108,8 +110,8 @@ class SweptDatabase:
         self, *, lock_ms: int = LOCK_MS, statement_ms: int = STATEMENT_MS, idle_ms: int = IDLE_MS
     ) -> Iterator[Connection]:
         """Open a write transaction, with timeouts that limit how long it blocks others."""
-        with self._turn, self._engine.connect() as db:
-            self._set_up(db, lock_ms, statement_ms + lock_ms, idle_ms)
+        with self._write_turn, self._engine.connect() as db:
+            self._begin_transaction(db, lock_ms, statement_ms + lock_ms, idle_ms)
             yield db
             try:
                 db.commit()
@@ -122,14 +124,14 @@ class SweptDatabase:
 
         It retries with a short lock timeout, because other queries on a table queue behind waiting DDL.
         """
-        patient_until = time.monotonic() + PATIENT_MS / 1000
+        deadline = time.monotonic() + PATIENT_MS / 1000
         while True:
             try:
                 with self.writing(statement_ms=PATIENT_MS) as db:
                     alter(db)
                 break
             except sa.exc.DBAPIError as exc:
-                if time.monotonic() > patient_until or not in_the_way(exc):
+                if time.monotonic() > deadline or not in_the_way(exc):
                     raise
             time.sleep(LOCK_MS / 1000)
 
@@ -139,32 +141,34 @@ class SweptDatabase:
 
         With ``snapshot``, all statements see the same snapshot, which holds back vacuum on PostgreSQL.
         """
-        with self._engine.connect().execution_options(**{_READS: True}) as db:
-            self._set_up(db, LOCK_MS, statement_ms, LONG_MS, snapshot=snapshot)
+        with self._engine.connect().execution_options(**{_READ_ONLY_OPTION: True}) as db:
+            self._begin_transaction(db, LOCK_MS, statement_ms, LONG_MS, snapshot=snapshot)
             yield db
 
     @contextmanager
     def trying(self) -> Iterator[Connection]:
         """Open a write transaction that is always rolled back."""
-        with self._turn, self._engine.connect() as db:
-            self._set_up(db, LOCK_MS, 0, LONG_MS)
+        with self._write_turn, self._engine.connect() as db:
+            self._begin_transaction(db, LOCK_MS, 0, LONG_MS)
             yield db
 
     def rows(self, policy: RetentionPolicy) -> Rows:
         """Return the policy's statements. Raises :class:`ConfigError` if the policy does not fit the live schema."""
-        known = self._rows.get(policy)
-        if known is None or time.monotonic() > known[0] or known[1].outdated:
+        cached = self._rows.get(policy)
+        if cached is None or time.monotonic() > cached[0] or cached[1].outdated:
             with self.reading() as db:
                 check_installed(db, policy)
-                known = self._rows[policy] = time.monotonic() + KNOWN_S, Rows.of(db, policy)
-        return known[1]
+                cached = self._rows[policy] = time.monotonic() + KNOWN_S, Rows.of(db, policy)
+        return cached[1]
 
     def close(self, *, inherited: bool = False) -> None:
         """Close all connections. With ``inherited``, discard them instead, because the parent process uses them."""
         self._engine.dispose(close=not inherited)
 
     @staticmethod
-    def _set_up(db: Connection, lock_ms: int, statement_ms: int, idle_ms: int, *, snapshot: bool = False) -> None:
+    def _begin_transaction(
+        db: Connection, lock_ms: int, statement_ms: int, idle_ms: int, *, snapshot: bool = False
+    ) -> None:
         """Begin a transaction and apply its settings. Reconnects once if the pooled connection was closed."""
         if db.dialect.name != "postgresql":
             db.begin()
@@ -191,39 +195,39 @@ class SweptDatabases:
     def __init__(self, ledger: Callable[[], str], environ: Mapping[str, str] = os.environ) -> None:
         self._ledger = ledger
         self._environ = environ
-        self._open: dict[str, SweptDatabase] = {}
-        self._opening = threading.Lock()
-        fork.in_child(self, type(self)._begin_anew)
+        self._targets_by_url: dict[str, SweptDatabase] = {}
+        self._open_lock = threading.Lock()
+        fork.in_child(self, type(self)._reset_after_fork)
 
     def of(self, policy: RetentionPolicy) -> SweptDatabase:
         """Return the database that contains the policy's table."""
         fork.check()
         url = self._url(policy)
-        with fork.GATE, self._opening:
-            if url not in self._open:
-                self._open[url] = SweptDatabase(url, self._ledger())
-            return self._open[url]
+        with fork.GATE, self._open_lock:
+            if url not in self._targets_by_url:
+                self._targets_by_url[url] = SweptDatabase(url, self._ledger())
+            return self._targets_by_url[url]
 
     def close(self) -> None:
         """Close all connections. They reopen on the next use."""
         fork.check()
-        for target in self._open.values():
+        for target in self._targets_by_url.values():
             target.close()
-        self._open = {}
+        self._targets_by_url = {}
 
     def _url(self, policy: RetentionPolicy) -> str:
-        given = policy.database
-        if given is None:
+        database = policy.database
+        if database is None:
             return self._ledger()
-        if not given.startswith("env:"):
-            return given
-        name = given.removeprefix("env:")
+        if not database.startswith("env:"):
+            return database
+        name = database.removeprefix("env:")
         if not self._environ.get(name, "").strip():
             raise ConfigError(f"cleanup.{policy.name}: the variable {name} is not set", param="database")
         return self._environ[name].strip()
 
-    def _begin_anew(self) -> None:
-        self._opening = threading.Lock()
+    def _reset_after_fork(self) -> None:
+        self._open_lock = threading.Lock()
 
 
 def resized(size: int, took_s: float, wanted_s: float, least: int, most: int) -> int:
@@ -232,11 +236,11 @@ def resized(size: int, took_s: float, wanted_s: float, least: int, most: int) ->
     return min(max(int(size * factor), least), most)
 
 
-def _is_file_of(url: str, ledger: str) -> bool:
+def _is_ledger_file(url: str, ledger: str) -> bool:
     return not is_postgres(ledger) and same(url, ledger)
 
 
-def _postgres(url: str) -> Engine:
+def _postgres_engine(url: str) -> Engine:
     from redrive.ledger.postgres.connect import PostgresUrl, driver, track
 
     parsed, psycopg = PostgresUrl.parse(url), driver()
@@ -250,14 +254,14 @@ def _postgres(url: str) -> Engine:
     )
 
 
-def _sqlite(url: str, *, of_ledger: bool) -> Engine:
+def _sqlite_engine(url: str, *, of_ledger: bool) -> Engine:
     from redrive.ledger.sqlite.connect import path_of
 
     path = path_of(url)
 
     def connect() -> sqlite3.Connection:
-        address = f"file:{quote(str(path))}?mode=rw"
-        conn = sqlite3.connect(address, uri=True, isolation_level=None, check_same_thread=False)
+        uri = f"file:{quote(str(path))}?mode=rw"
+        conn = sqlite3.connect(uri, uri=True, isolation_level=None, check_same_thread=False)
         conn.execute("PRAGMA foreign_keys = ON")
         identifiers.register(conn)
         if of_ledger:
@@ -268,7 +272,7 @@ def _sqlite(url: str, *, of_ledger: bool) -> Engine:
 
     @event.listens_for(engine, "begin")
     def begin(db: Connection) -> None:
-        db.exec_driver_sql("BEGIN" if db.get_execution_options().get(_READS) else "BEGIN IMMEDIATE")
+        db.exec_driver_sql("BEGIN" if db.get_execution_options().get(_READ_ONLY_OPTION) else "BEGIN IMMEDIATE")
 
     return engine
 
@@ -278,26 +282,31 @@ def in_the_way(exc: sa.exc.DBAPIError) -> bool:
     code = getattr(exc.orig, "sqlite_errorcode", None)
     if code is not None:
         return code & 0xFF in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED)
-    return (_state(exc) or "")[:2] in ("55", "57", "40")
+    return (_sqlstate(exc) or "")[:2] in ("55", "57", "40")
 
 
 def refusal(exc: sa.exc.DBAPIError) -> str | None:
     """Describe the violated constraint, or return None for any other kind of error."""
-    original: Any = exc.orig
-    if isinstance(original, sqlite3.IntegrityError):
-        return "another table references an expired row" if "FOREIGN KEY" in str(original) else str(original)
-    if (_state(exc) or "")[:2] != "23":
+    driver_error: Any = exc.orig
+    if isinstance(driver_error, sqlite3.IntegrityError):
+        return "another table references an expired row" if "FOREIGN KEY" in str(driver_error) else str(driver_error)
+    if (_sqlstate(exc) or "")[:2] != "23":
         return None
-    table, constraint = original.diag.table_name or "a table", original.diag.constraint_name or original.sqlstate
-    return f"{table} {'references an expired row' if _state(exc) == '23503' else 'rejects the change'} ({constraint})"
+    table, constraint = (
+        driver_error.diag.table_name or "a table",
+        driver_error.diag.constraint_name or driver_error.sqlstate,
+    )
+    return (
+        f"{table} {'references an expired row' if _sqlstate(exc) == '23503' else 'rejects the change'} ({constraint})"
+    )
 
 
 def error_summary(exc: sa.exc.DBAPIError) -> str:
     """Return the error's class and code. Its message is omitted because it may contain row data."""
-    return f"the database reports {type(exc.orig).__name__} {_state(exc) or ''}".rstrip()
+    return f"the database reports {type(exc.orig).__name__} {_sqlstate(exc) or ''}".rstrip()
 
 
-def _state(exc: sa.exc.DBAPIError) -> str | None:
+def _sqlstate(exc: sa.exc.DBAPIError) -> str | None:
     from redrive.ledger.postgres.connect import state_of
 
     return state_of(exc)

@@ -31,17 +31,23 @@ _TIME_NAME: Final = re.compile(r".*(at|on|time|date|ts|stamp|ms|us|unix|epoch)",
 def before(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[int]) -> ColumnElement[bool]:
     """Test whether a timestamp is readable and earlier than an instant."""
     if unit is not None or is_typed(column):
-        return column < _stored(column, unit, instant)
+        return column < _to_stored_form(column, unit, instant)
     # SQLite: text comparisons use the index, and settle times that are days from the instant in any time zone.
-    exact = sa.case((column < _day(instant, -2), moment(column).is_not(None)), else_=_parsed(column) < instant)
-    return and_(column < _day(instant, +2), func.typeof(column) == "text", exact)
+    exact = sa.case(
+        (column < _date_with_offset(instant, -2), moment(column).is_not(None)),
+        else_=_parse_instant_sql(column) < instant,
+    )
+    return and_(column < _date_with_offset(instant, +2), func.typeof(column) == "text", exact)
 
 
 def since(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[int]) -> ColumnElement[bool]:
     """Test whether a timestamp is at or after an instant. Only :func:`before` rejects unreadable values."""
     if unit is not None or is_typed(column):
-        return column >= _stored(column, unit, instant)
-    return and_(column >= _day(instant, -2), or_(column >= _day(instant, +2), _parsed(column) >= instant))
+        return column >= _to_stored_form(column, unit, instant)
+    return and_(
+        column >= _date_with_offset(instant, -2),
+        or_(column >= _date_with_offset(instant, +2), _parse_instant_sql(column) >= instant),
+    )
 
 
 def is_missing(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bool]:
@@ -50,19 +56,19 @@ def is_missing(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bo
     return or_(column.is_(None), placeholder, before(column, unit, EARLIEST))
 
 
-def _stored(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[int]) -> ColumnElement[Any]:
+def _to_stored_form(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[int]) -> ColumnElement[Any]:
     if unit is not None:
         return instant // UNITS[unit]
     # A cast to the column's own precision, such as timestamp(0), would round the instant.
-    kind = sa.TIMESTAMP(column.type.timezone) if isinstance(column.type, sa.DateTime) else column.type
-    return sa.cast(func.to_timestamp(instant / SECOND), kind)
+    column_type = sa.TIMESTAMP(column.type.timezone) if isinstance(column.type, sa.DateTime) else column.type
+    return sa.cast(func.to_timestamp(instant / SECOND), column_type)
 
 
-def _day(instant: ColumnElement[int], offset: int) -> ColumnElement[str]:
+def _date_with_offset(instant: ColumnElement[int], offset: int) -> ColumnElement[str]:
     return func.date(instant / SECOND, "unixepoch", f"{offset:+} days")
 
 
-def _parsed(column: ColumnElement[Any], date_length: int = DAY - 1) -> ColumnElement[int]:
+def _parse_instant_sql(column: ColumnElement[Any], date_length: int = DAY - 1) -> ColumnElement[int]:
     return func.redrive_instant(column, func.julianday(column), date_length, type_=sa.BigInteger())
 
 
@@ -89,15 +95,18 @@ def now(column: ColumnElement[Any], unit: str | None) -> ColumnElement[Any]:
 
 def has_passed(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bool]:
     """Test whether a value is a real time in the past. A date has passed once it is over in every time zone."""
-    number = sa.false() if unit is None else column.between(EARLIEST // UNITS[unit], now(column, unit))
+    number_passed = sa.false() if unit is None else column.between(EARLIEST // UNITS[unit], now(column, unit))
     if not is_typed(column):
-        present = (func.julianday("now") - _JULIAN_EPOCH) * DAY
-        passed = and_(_parsed(column) >= EARLIEST, _parsed(column, _DAY_ENDS // timedelta(microseconds=1)) <= present)
-        return sa.case((func.typeof(column) == "text", passed), else_=number)
+        now_us = (func.julianday("now") - _JULIAN_EPOCH) * DAY
+        text_passed = and_(
+            _parse_instant_sql(column) >= EARLIEST,
+            _parse_instant_sql(column, _DAY_ENDS // timedelta(microseconds=1)) <= now_us,
+        )
+        return sa.case((func.typeof(column) == "text", text_passed), else_=number_passed)
     if isinstance(column.type, sa.DateTime | sa.Date):
         latest = func.now() - _DAY_ENDS if isinstance(column.type, sa.Date) else func.now()
         return and_(since(column, None, EARLIEST), column <= latest)
-    return number if isinstance(column.type, NUMBERS) else sa.false()
+    return number_passed if isinstance(column.type, NUMBERS) else sa.false()
 
 
 def is_true(column: ColumnElement[Any]) -> ColumnElement[bool]:

@@ -37,10 +37,13 @@ class SweepMaintenance:
 
         Policies take turns, and an error in one is logged without stopping the others.
         """
-        active, worked = [policy for policy in self._policies.values() if self._try(policy, self._is_needed)], False
+        active, worked = (
+            [policy for policy in self._policies.values() if self._try_step(policy, self._is_needed)],
+            False,
+        )
         step = partial(self._step, defaultdict(ArchiveIndex))
         while active and not stop.is_set():
-            active = [policy for policy in active if self._try(policy, step)]
+            active = [policy for policy in active if self._try_step(policy, step)]
             worked = worked or bool(active)
         return worked
 
@@ -56,7 +59,7 @@ class SweepMaintenance:
     ) -> bool:
         return relay_next(target, [policy.name], self._queue) or erase_next(target, policy, indexes[target])
 
-    def _try(self, policy: RetentionPolicy, step: Callable[[SweptDatabase, RetentionPolicy], bool]) -> bool:
+    def _try_step(self, policy: RetentionPolicy, step: Callable[[SweptDatabase, RetentionPolicy], bool]) -> bool:
         try:
             return step(self._targets.of(policy), policy)
         except sa.exc.DBAPIError as exc:

@@ -25,12 +25,16 @@ class AllowedTypes(NamedTuple):
     description: str
 
 
-_TIMES: Final = (sa.DateTime, sa.Date)
-_TENANT: Final = AllowedTypes((*NUMBERS, sa.Text, sa.VARCHAR, sa.CHAR, sa.Uuid), "an integer, text or UUID column")
-_KEY: Final = AllowedTypes((*_TENANT.types, *_TIMES, sa.NUMERIC, sa.Enum), "a number, text, UUID, enum or time column")
-_FLAG: Final = AllowedTypes((sa.Boolean, *NUMBERS), "a boolean or integer column, or test a status with where")
-_FLAG_OR_TIME: Final = AllowedTypes((*_FLAG.types, *_TIMES), "a boolean, integer or time column")
-_PERIOD: Final = AllowedTypes((*NUMBERS, sa.Numeric, sa.Float, sa.String), "a column that contains a number")
+_TIME_TYPES: Final = (sa.DateTime, sa.Date)
+_TENANT_TYPES: Final = AllowedTypes(
+    (*NUMBERS, sa.Text, sa.VARCHAR, sa.CHAR, sa.Uuid), "an integer, text or UUID column"
+)
+_KEY_TYPES: Final = AllowedTypes(
+    (*_TENANT_TYPES.types, *_TIME_TYPES, sa.NUMERIC, sa.Enum), "a number, text, UUID, enum or time column"
+)
+_FLAG_TYPES: Final = AllowedTypes((sa.Boolean, *NUMBERS), "a boolean or integer column, or test a status with where")
+_FLAG_OR_TIME_TYPES: Final = AllowedTypes((*_FLAG_TYPES.types, *_TIME_TYPES), "a boolean, integer or time column")
+_PERIOD_TYPES: Final = AllowedTypes((*NUMBERS, sa.Numeric, sa.Float, sa.String), "a column that contains a number")
 _MEANS_OPEN: Final = re.compile(
     r"(is)?(legal)?(hold|case)?(is|still)?(active|open|enabled|held|(on)?hold|inforce|ineffect|current|valid)(flag)?"
 )
@@ -54,8 +58,8 @@ def check_columns(catalog: SchemaCatalog, table: str, *names: str | None, allowe
                 f"{table} has no column {name}", param="cleanup", hint=f"available columns: {', '.join(types)}"
             )
         if allowed and catalog.is_postgres and not isinstance(types[name], allowed.types):
-            what = f"{table}.{name} cannot be used: it is {types[name]}"
-            raise ConfigError(what, param="cleanup", hint=f"use {allowed.description}")
+            message = f"{table}.{name} cannot be used: it is {types[name]}"
+            raise ConfigError(message, param="cleanup", hint=f"use {allowed.description}")
 
 
 def check_condition(catalog: SchemaCatalog, table: str, where: str | None) -> None:
@@ -67,10 +71,12 @@ def check_condition(catalog: SchemaCatalog, table: str, where: str | None) -> No
 def _check_sql(catalog: SchemaCatalog, table: str, option: str, sql: str, context: str) -> None:
     """Check the SQL text of an option, both in parentheses and without them inside the ``context`` template."""
     # SQLite reads an unknown name in double quotes as a string, but rejects it in backticks.
-    strict = sql if catalog.is_postgres else _QUOTED.sub(lambda one: f"`{one[1]}`" if one[1] else one[0], sql)
+    strict_sql = (
+        sql if catalog.is_postgres else _QUOTED.sub(lambda match: f"`{match[1]}`" if match[1] else match[0], sql)
+    )
     # Without parentheses around it, text such as "a) OR (b" is a syntax error.
-    bare = expression(context.format(f"{strict}\n"))
-    query = sa.select(bare).select_from(table_of(table, {})).where(expression(sql).is_(None)).limit(0)
+    bare_expression = expression(context.format(f"{strict_sql}\n"))
+    query = sa.select(bare_expression).select_from(table_of(table, {})).where(expression(sql).is_(None)).limit(0)
     try:
         with catalog.db.begin_nested():
             catalog.db.execute(query).all()
@@ -89,28 +95,30 @@ def check_tenant(catalog: SchemaCatalog, table: str, column: str) -> None:
 
     Tenants are locked by name, so two names that the database considers equal may differ only in case.
     """
-    check_columns(catalog, table, column, allowed=_TENANT)
+    check_columns(catalog, table, column, allowed=_TENANT_TYPES)
     if catalog.is_postgres and column in catalog.db.scalars(statement("loose_columns"), {"name": quoted(table)}).all():
-        what = f"{table}.{column} cannot be used: its collation is nondeterministic"
-        raise ConfigError(what, param="cleanup", hint="use citext or a deterministic collation")
+        message = f"{table}.{column} cannot be used: its collation is nondeterministic"
+        raise ConfigError(message, param="cleanup", hint="use citext or a deterministic collation")
 
 
 def check_expiry(catalog: SchemaCatalog, table: str, policy: RetentionPolicy) -> None:
     """Check the options that determine when a row of the table expires."""
-    allowed = AllowedTypes(NUMBERS if policy.unit else _TIMES, "a time column, or an integer column together with unit")
+    allowed = AllowedTypes(
+        NUMBERS if policy.unit else _TIME_TYPES, "a time column, or an integer column together with unit"
+    )
     check_columns(catalog, table, *policy.age_columns, allowed=allowed)
     if policy.age_is_expression:
         option = "expires" if policy.expires else "age"
         _check_sql(catalog, table, option, policy.age, "CASE WHEN true THEN {} END")
         if not isinstance(catalog.expression_type(table, policy.age), allowed.types) and catalog.is_postgres:
-            what = f"{option} = {policy.age!r} is not {'an integer' if policy.unit else 'a time'}"
+            message = f"{option} = {policy.age!r} is not {'an integer' if policy.unit else 'a time'}"
             hint = "cast the expression to timestamptz, or cast it to bigint and set unit"
-            raise ConfigError(what, param=option, hint=hint)
+            raise ConfigError(message, param=option, hint=hint)
     check_condition(catalog, table, policy.where)
     if policy.tenants is not None:
-        check_columns(catalog, policy.tenants.table, policy.tenants.column, allowed=_TENANT)
+        check_columns(catalog, policy.tenants.table, policy.tenants.column, allowed=_TENANT_TYPES)
     if periods := policy.periods:
-        check_columns(catalog, periods.table, periods.keep, allowed=_PERIOD)
+        check_columns(catalog, periods.table, periods.keep, allowed=_PERIOD_TYPES)
         check_tenant(catalog, periods.table, periods.column)
         check_holds(catalog.db, Holds(periods.table))
 
@@ -118,29 +126,29 @@ def check_expiry(catalog: SchemaCatalog, table: str, policy: RetentionPolicy) ->
 def check_action(catalog: SchemaCatalog, policy: RetentionPolicy) -> None:
     """Check the key, and the columns that the policy writes."""
     table, column = policy.table, policy.soft_delete
-    check_columns(catalog, table, *policy.key_columns, allowed=_KEY)
+    check_columns(catalog, table, *policy.key_columns, allowed=_KEY_TYPES)
     check_columns(catalog, table, *(name for name, _ in policy.anonymise))
     if column is not None:
-        check_columns(catalog, table, column, allowed=_FLAG_OR_TIME)
-        kind = catalog.columns(table)[column]
-        if isinstance(kind, NUMBERS) and not is_flag(column, kind) and policy.unit is None:
+        check_columns(catalog, table, column, allowed=_FLAG_OR_TIME_TYPES)
+        column_type = catalog.columns(table)[column]
+        if isinstance(column_type, NUMBERS) and not is_flag(column, column_type) and policy.unit is None:
             hint = "use a time or boolean column, or a numeric age column with the same unit"
             raise ConfigError(f"{table}.{column} is a numeric time without a unit", param="soft_delete", hint=hint)
-        if _is_named(column, _MEANS_OPEN):
+        if _name_matches(column, _MEANS_OPEN):
             hint = f"to clear a flag, use anonymise = {{ {column} = false }}"
             raise ConfigError(f"soft_delete would set {table}.{column} to true", param="soft_delete", hint=hint)
 
 
 def check_row_hold(catalog: SchemaCatalog, table: str, hold: RowHold) -> None:
     """Check a hold that is stored on the row."""
-    check_columns(catalog, table, hold.column, allowed=_FLAG_OR_TIME)
+    check_columns(catalog, table, hold.column, allowed=_FLAG_OR_TIME_TYPES)
     check_condition(catalog, table, hold.where)
     if hold.column is None or isinstance(catalog.columns(table)[hold.column], sa.Boolean):
         return
-    if _is_named(hold.column, _MEANS_START):
+    if _name_matches(hold.column, _MEANS_START):
         where = json.dumps(f"{catalog.db.dialect.identifier_preparer.quote(hold.column)} IS NOT NULL")
-        what = f"{table}.{hold.column} looks like the start of a hold, but holds.column is read as its end"
-        raise ConfigError(what, param="holds", hint=f"use holds = {{ where = {where} }}")
+        message = f"{table}.{hold.column} looks like the start of a hold, but holds.column is read as its end"
+        raise ConfigError(message, param="holds", hint=f"use holds = {{ where = {where} }}")
 
 
 def check_hold_table(
@@ -151,8 +159,8 @@ def check_hold_table(
     check_columns(catalog, holds.table, *objects)
     check_holds(catalog.db, holds)
     if len(objects) != len(names):
-        what = f"cannot tell which columns of {table} are stored in {holds.table} ({', '.join(objects)})"
-        raise ConfigError(what, param="holds", hint="list them in holds.names, in the order of holds.object")
+        message = f"cannot tell which columns of {table} are stored in {holds.table} ({', '.join(objects)})"
+        raise ConfigError(message, param="holds", hint="list them in holds.names, in the order of holds.object")
     check_columns(catalog, table, *names)
     if holds.names is None:
         _check_default_names(catalog, table, holds, names)
@@ -160,18 +168,20 @@ def check_hold_table(
         ("released", holds.released, "active", _MEANS_OPEN),
         ("active", holds.active, "released", _MEANS_ENDED),
     ):
-        if _is_named(column, pattern):
-            what = f'{option} = "{column}" looks inverted: open holds in {holds.table} would be ignored'
-            raise ConfigError(what, param="holds", hint=f'use {opposite} = "{column}", or select open holds with where')
-    released = AllowedTypes((sa.Boolean, *_TIMES), "a time or boolean column, or test a status with where")
-    check_columns(catalog, holds.table, holds.released, allowed=_FLAG_OR_TIME if unit else released)
-    check_columns(catalog, holds.table, holds.active, allowed=_FLAG)
+        if _name_matches(column, pattern):
+            message = f'{option} = "{column}" looks inverted: open holds in {holds.table} would be ignored'
+            raise ConfigError(
+                message, param="holds", hint=f'use {opposite} = "{column}", or select open holds with where'
+            )
+    released_types = AllowedTypes((sa.Boolean, *_TIME_TYPES), "a time or boolean column, or test a status with where")
+    check_columns(catalog, holds.table, holds.released, allowed=_FLAG_OR_TIME_TYPES if unit else released_types)
+    check_columns(catalog, holds.table, holds.active, allowed=_FLAG_TYPES)
     check_condition(catalog, holds.table, holds.where)
     for object_, name in zip(objects, names, strict=True):
-        kinds = catalog.columns(holds.table)[object_], catalog.columns(table)[name]
-        if isinstance(kinds[0], CITEXT) != isinstance(kinds[1], CITEXT):
-            what = f"{holds.table}.{object_} and {table}.{name} differ in case sensitivity"
-            raise ConfigError(what, param="holds", hint="make both columns citext, or neither")
+        column_types = catalog.columns(holds.table)[object_], catalog.columns(table)[name]
+        if isinstance(column_types[0], CITEXT) != isinstance(column_types[1], CITEXT):
+            message = f"{holds.table}.{object_} and {table}.{name} differ in case sensitivity"
+            raise ConfigError(message, param="holds", hint="make both columns citext, or neither")
     if holds.tenant is not None:
         check_tenant(catalog, holds.table, holds.tenant)
 
@@ -185,15 +195,15 @@ def _check_default_names(catalog: SchemaCatalog, table: str, holds: Holds, names
             if catalog.overlap(key.to, table):
                 candidates.append(referred)
                 continue
-            for own in catalog.of(table):
-                if own.to == key.to and set(referred) <= set(own.referred):
-                    candidates.append(tuple(own.columns[own.referred.index(name)] for name in referred))
+            for table_key in catalog.of(table):
+                if table_key.to == key.to and set(referred) <= set(table_key.referred):
+                    candidates.append(tuple(table_key.columns[table_key.referred.index(name)] for name in referred))
     if candidates and names not in candidates:
-        right = candidates[0]
-        what = f"{holds.table}.{', '.join(objects)} does not refer to {table}.{', '.join(names)}"
-        hint = f"add names = {json.dumps(right if right[1:] else right[0])} to the hold source"
-        raise ConfigError(f"{what}: the wrong rows would be held", param="holds", hint=hint)
+        correct_names = candidates[0]
+        message = f"{holds.table}.{', '.join(objects)} does not refer to {table}.{', '.join(names)}"
+        hint = f"add names = {json.dumps(correct_names if correct_names[1:] else correct_names[0])} to the hold source"
+        raise ConfigError(f"{message}: the wrong rows would be held", param="holds", hint=hint)
 
 
-def _is_named(column: str | None, pattern: re.Pattern[str]) -> bool:
+def _name_matches(column: str | None, pattern: re.Pattern[str]) -> bool:
     return column is not None and pattern.fullmatch(column.lower().replace("_", "")) is not None

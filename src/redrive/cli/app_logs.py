@@ -12,7 +12,7 @@ from redrive.cli.output import Output
 from redrive.logs import JsonFormatter
 from redrive.process.running_job import running_job
 
-_CLIENTS: Final = frozenset({"boto3", "botocore", "pika", "redis", "urllib3"})
+_CLIENT_LOGGERS: Final = frozenset({"boto3", "botocore", "pika", "redis", "urllib3"})
 """Libraries whose failures redrive reports itself, unless a job is using them."""
 
 
@@ -22,23 +22,23 @@ def application_logs(out: Output, packages: Iterable[str]) -> Iterator[None]:
 
     Unless the application has set levels, its ``packages`` log from INFO and libraries from WARNING.
     """
-    root, own = logging.getLogger(), out.log_handler()
-    with contextlib.ExitStack() as undo:
-        consoles = [handler for handler in root.handlers if _is_console(handler)]
-        for handler in consoles:
-            if _can_reformat(handler.formatter, as_json=isinstance(own.formatter, JsonFormatter)):
-                undo.callback(handler.setFormatter, handler.formatter)
-                handler.setFormatter(own.formatter)
+    root, cli_handler = logging.getLogger(), out.log_handler()
+    with contextlib.ExitStack() as stack:
+        console_handlers = [handler for handler in root.handlers if _is_console(handler)]
+        for handler in console_handlers:
+            if _can_reformat(handler.formatter, as_json=isinstance(cli_handler.formatter, JsonFormatter)):
+                stack.callback(handler.setFormatter, handler.formatter)
+                handler.setFormatter(cli_handler.formatter)
         if not root.handlers and root.level == logging.WARNING and (out.is_table or out.verbosity > 0):
             for log in map(logging.getLogger, set(packages) - {"", "redrive"}):
                 if log.level == logging.NOTSET:
-                    undo.callback(log.setLevel, logging.NOTSET)
+                    stack.callback(log.setLevel, logging.NOTSET)
                     log.setLevel(logging.DEBUG if out.verbosity > 1 else logging.INFO)
-        if not consoles:
-            own.setLevel(logging.ERROR if out.verbosity < 0 else logging.NOTSET)
-            own.addFilter(_is_unreported)
-            root.addHandler(own)
-            undo.callback(root.removeHandler, own)
+        if not console_handlers:
+            cli_handler.setLevel(logging.ERROR if out.verbosity < 0 else logging.NOTSET)
+            cli_handler.addFilter(_is_unreported)
+            root.addHandler(cli_handler)
+            stack.callback(root.removeHandler, cli_handler)
         yield
 
 
@@ -60,4 +60,4 @@ def _is_unreported(record: logging.LogRecord) -> bool:
         if any(map(_is_console, log.handlers)):
             return False
         log = log.parent
-    return record.name.partition(".")[0] not in _CLIENTS or running_job() is not None
+    return record.name.partition(".")[0] not in _CLIENT_LOGGERS or running_job() is not None

@@ -9,7 +9,7 @@ from typing import Any, Final, TypeVar, cast
 from redrive.domain.actor import Actor
 
 T = TypeVar("T")
-_UNBOUND: Final = ("destination_names", "labels")
+_UNBOUND_METHODS: Final = ("destination_names", "labels")
 """Lookups of display names. A suggested command must know whether another tenant uses the same name."""
 
 
@@ -27,7 +27,9 @@ class _ActorProxy:
         value = getattr(self._target, name)
         if inspect.ismethod(value):
             return (
-                functools.partial(value, actor=self._actor) if _takes_actor(value) and name not in _UNBOUND else value
+                functools.partial(value, actor=self._actor)
+                if _takes_actor(value) and name not in _UNBOUND_METHODS
+                else value
             )
         is_service = any(_takes_actor(member) for member in vars(type(value)).values() if inspect.isfunction(member))
         return _ActorProxy(value, self._actor) if is_service else value

@@ -62,29 +62,32 @@ def confirm_and_apply(
     session: CliSession, preview: BulkReport, apply: Callable[..., BulkReport], reason: str | None, *, yes: bool
 ) -> int:
     """Print a preview. With a reason, also ask for confirmation and pass it to ``apply``. Return the exit code."""
-    out, result = session.out, preview
+    output, result = session.out, preview
     if reason is not None:
         check_reason(reason)
-    if out.is_table:
+    if output.is_table:
         _print_preview(session, preview)
     if reason is not None and preview.has_effect:
-        out.confirm(
+        output.confirm(
             f"{'retry' if preview.rate else 'permanently cancel'} {plural(preview.count, 'delivery')}?", yes=yes
         )
         result = apply(reason=reason)
-        if out.is_table:
+        if output.is_table:
             _print_totals(session, result, "rescheduled {}" if result.rate else "cancelled {}")
-    elif preview.has_effect and out.is_table:
-        out.note("preview only; pass --reason to apply it")
-    if not out.is_table:
-        out.document({**result.as_dict(), "preview": reason is None})
+    elif preview.has_effect and output.is_table:
+        output.note("preview only; pass --reason to apply it")
+    if not output.is_table:
+        output.document({**result.as_dict(), "preview": reason is None})
     return 5 if reason is not None and result.blocked else 0
 
 
 def _print_preview(session: CliSession, preview: BulkReport) -> None:
     if preview.count:
         names = session.operations.destination_names()
-        rows = [(names.get(to, to) or "-", f"{count:,}") for to, count in preview.destinations.items()]
+        rows = [
+            (names.get(destination, destination) or "-", f"{count:,}")
+            for destination, count in preview.destinations.items()
+        ]
         session.out.table(("DESTINATION", "DELIVERIES"), rows, right=("DELIVERIES",))
         session.out.line(tenants_text(preview.tenants))
     _print_totals(session, preview, "{} would be " + ("retried early" if preview.rate else "cancelled"))

@@ -40,8 +40,8 @@ def _setting_option(setting: Setting) -> Any:
     return Annotated[cli_type | None, option]
 
 
-def _global_option(annotation: Any, *flags: str, text: str, **more: Any) -> Any:
-    return Annotated[annotation, typer.Option(*flags, help=text, rich_help_panel=_GLOBAL_PANEL, **more)]
+def _global_option(annotation: Any, *flags: str, text: str, **option_kwargs: Any) -> Any:
+    return Annotated[annotation, typer.Option(*flags, help=text, rich_help_panel=_GLOBAL_PANEL, **option_kwargs)]
 
 
 SETTINGS: Final[Mapping[str, Any]] = {
@@ -63,7 +63,7 @@ GLOBAL: Final[Mapping[str, Any]] = {
 REMOTE: Final = ("redrive.client.", "redrive.cli.remote")
 """Module prefixes of the API client. Kept for compatibility."""
 UNWRITABLE: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
-_FALSY: Final = {"quiet": False, "verbose": 0, "no_input": False, "all_tenants": False}
+_FLAG_DEFAULTS: Final = {"quiet": False, "verbose": 0, "no_input": False, "all_tenants": False}
 ALWAYS: Final = ("ledger", "environment", "app")
 VALUED: Final = frozenset(
     flag
@@ -84,11 +84,11 @@ class _Flags:
 
     def get_params(self, ctx: Any) -> list[Any]:
         """Return the parameters, clearing the metavar of options that take no value."""
-        found: list[Any] = super().get_params(ctx)  # type: ignore[misc]
-        for one in found:
-            if getattr(one, "is_flag", False) or getattr(one, "count", False):
-                one.metavar = ""
-        return found
+        params: list[Any] = super().get_params(ctx)  # type: ignore[misc]
+        for param in params:
+            if getattr(param, "is_flag", False) or getattr(param, "count", False):
+                param.metavar = ""
+        return params
 
 
 class CliCommand(_Flags, TyperCommand):
@@ -117,32 +117,34 @@ def command(
     """
 
     def attach(function: Callable[..., int | None]) -> Callable[..., None]:
-        own = dict(inspect.signature(function, eval_str=True).parameters)
-        own.pop("session")
-        own.pop("options", None)
+        function_params = dict(inspect.signature(function, eval_str=True).parameters)
+        function_params.pop("session")
+        function_params.pop("options", None)
         flags = {name: SETTINGS[name] for name in (*ALWAYS, *settings)}
 
         @functools.wraps(function)
-        def run(ctx: typer.Context, **given: Any) -> None:
-            filters = {one.name: given.get(one.field) for one in PARAMETERS}
-            session = _session(ctx, given, flags)
+        def run(ctx: typer.Context, **arguments: Any) -> None:
+            filters = {parameter.name: arguments.get(parameter.field) for parameter in PARAMETERS}
+            session = _build_session(ctx, arguments, flags)
             session.all_tenants |= ledger_wide
-            if given.get("tenant"):  # as a filter or a limit scope, --tenant also overrides the setting
-                session.flags["tenant"] = given["tenant"]
-                if given.get("deliveries") or given.get("delivery"):  # the actor confines IDs, so it is not a filter
-                    given["tenant"] = None
+            if arguments.get("tenant"):  # as a filter or a limit scope, --tenant also overrides the setting
+                session.flags["tenant"] = arguments["tenant"]
+                if arguments.get("deliveries") or arguments.get(
+                    "delivery"
+                ):  # the actor confines IDs, so it is not a filter
+                    arguments["tenant"] = None
             if options is not None:
-                given["options"] = {name: given.pop(name) for name in options}
+                arguments["options"] = {name: arguments.pop(name) for name in options}
 
             def call() -> int | None:
-                if own.keys() & {"reason", "yes"}:  # the options of commands that change state
+                if function_params.keys() & {"reason", "yes"}:  # the options of commands that change state
                     refuse_empty(filters)
-                return function(session, **given)
+                return function(session, **arguments)
 
-            raise typer.Exit(_run(ctx, session, call))
+            raise typer.Exit(_run_command(ctx, session, call))
 
-        _set_signature(run, list(own.values()), {**(options or {}), **flags, **GLOBAL})
-        group.command(name, cls=CliCommand, help=_help(function), hidden=hidden)(run)
+        _set_signature(run, list(function_params.values()), {**(options or {}), **flags, **GLOBAL})
+        group.command(name, cls=CliCommand, help=_help_text(function), hidden=hidden)(run)
         return run
 
     return attach
@@ -155,23 +157,23 @@ def default(group: typer.Typer, *, settings: Sequence[str] = ()) -> Callable[[Ca
     """
 
     def attach(function: Callable[..., int | None]) -> None:
-        own = dict(inspect.signature(function, eval_str=True).parameters)
-        own.pop("session")
+        function_params = dict(inspect.signature(function, eval_str=True).parameters)
+        function_params.pop("session")
         flags = {name: SETTINGS[name] for name in (*ALWAYS, *settings)}
 
-        def run(ctx: typer.Context, **given: Any) -> None:
+        def run(ctx: typer.Context, **arguments: Any) -> None:
             if ctx.invoked_subcommand is None:
-                session = _session(ctx, given, flags)
-                raise typer.Exit(_run(ctx, session, lambda: function(session, **given)))
-            for name, value in given.items():
+                session = _build_session(ctx, arguments, flags)
+                raise typer.Exit(_run_command(ctx, session, lambda: function(session, **arguments)))
+            for name, value in arguments.items():
                 if value in (None, False, 0, []):
                     continue
                 if name not in ALWAYS and name not in GLOBAL:
                     ctx.fail(f"{ctx.invoked_subcommand} does not accept --{name.replace('_', '-')}")
                 ctx.obj = {**(ctx.obj or {}), name: value}
 
-        _set_signature(run, list(own.values()), {**flags, **GLOBAL})
-        group.callback(invoke_without_command=True, help=_help(function))(run)
+        _set_signature(run, list(function_params.values()), {**flags, **GLOBAL})
+        group.callback(invoke_without_command=True, help=_help_text(function))(run)
 
     return attach
 
@@ -184,7 +186,7 @@ def check_reason(reason: str) -> None:
         )
 
 
-def _help(function: Callable[..., Any]) -> str:
+def _help_text(function: Callable[..., Any]) -> str:
     """Return the docstring with each paragraph on one line, so that it wraps to the terminal's width."""
     paragraphs = (inspect.getdoc(function) or "").split("\n\n")
     return "\n\n".join(" ".join(paragraph.split()) for paragraph in paragraphs)
@@ -194,22 +196,24 @@ def root(group: typer.Typer, version: Any, text: str) -> None:
     """Accept global options before the command name. An option after the name takes precedence."""
     flags = {name: SETTINGS[name] for name in ALWAYS}
 
-    def callback(ctx: typer.Context, **given: Any) -> None:
-        given.pop("version")
-        ctx.obj = {name: value for name, value in given.items() if value != _FALSY.get(name)}
+    def callback(ctx: typer.Context, **arguments: Any) -> None:
+        arguments.pop("version")
+        ctx.obj = {name: value for name, value in arguments.items() if value != _FLAG_DEFAULTS.get(name)}
 
-    own = inspect.Parameter("version", inspect.Parameter.KEYWORD_ONLY, default=False, annotation=version)
-    _set_signature(callback, [own], {**flags, **GLOBAL})
+    version_param = inspect.Parameter("version", inspect.Parameter.KEYWORD_ONLY, default=False, annotation=version)
+    _set_signature(callback, [version_param], {**flags, **GLOBAL})
     group.callback(help=text)(callback)
 
 
-def _set_signature(function: Callable[..., Any], own: list[inspect.Parameter], options: Mapping[str, Any]) -> None:
+def _set_signature(
+    function: Callable[..., Any], function_params: list[inspect.Parameter], options: Mapping[str, Any]
+) -> None:
     """Give ``function`` the signature that Typer reads."""
     keyword = inspect.Parameter.KEYWORD_ONLY
     parameters = [inspect.Parameter("ctx", inspect.Parameter.POSITIONAL_OR_KEYWORD, annotation=typer.Context)]
-    parameters += [parameter.replace(kind=keyword) for parameter in own]
+    parameters += [parameter.replace(kind=keyword) for parameter in function_params]
     parameters += [
-        inspect.Parameter(name, keyword, default=_FALSY.get(name), annotation=annotation)
+        inspect.Parameter(name, keyword, default=_FLAG_DEFAULTS.get(name), annotation=annotation)
         for name, annotation in options.items()
     ]
     if hasattr(function, "__wrapped__"):
@@ -218,20 +222,20 @@ def _set_signature(function: Callable[..., Any], own: list[inspect.Parameter], o
     function.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
 
 
-def _session(ctx: typer.Context, given: dict[str, Any], flags: Mapping[str, Any]) -> CliSession:
-    outer: dict[str, Any] = ctx.obj or {}
-    chosen = {name: given.pop(name) for name in (*flags, *GLOBAL)}
-    for name, value in outer.items():
-        if chosen.get(name) in (None, False, 0, []):
-            chosen[name] = value
+def _build_session(ctx: typer.Context, arguments: dict[str, Any], flags: Mapping[str, Any]) -> CliSession:
+    root_options: dict[str, Any] = ctx.obj or {}
+    option_values = {name: arguments.pop(name) for name in (*flags, *GLOBAL)}
+    for name, value in root_options.items():
+        if option_values.get(name) in (None, False, 0, []):
+            option_values[name] = value
     return CliSession(
-        {name: chosen[name] for name in flags if chosen[name] != []},
-        config=chosen["config"],
-        profile=chosen["profile"],
-        mode=chosen["output"] or OutputMode.TABLE,
-        verbosity=-1 if chosen["quiet"] else min(chosen["verbose"], 2),
-        no_input=chosen["no_input"],
-        all_tenants=chosen["all_tenants"],
+        {name: option_values[name] for name in flags if option_values[name] != []},
+        config=option_values["config"],
+        profile=option_values["profile"],
+        mode=option_values["output"] or OutputMode.TABLE,
+        verbosity=-1 if option_values["quiet"] else min(option_values["verbose"], 2),
+        no_input=option_values["no_input"],
+        all_tenants=option_values["all_tenants"],
     )
 
 
@@ -239,8 +243,8 @@ def _name_flag_in_error(ctx: typer.Context, exc: RedriveError) -> None:
     """Replace the parameter name that starts an error message with the flag that the user typed."""
     name = exc.param or ""
     flag = f"--{name.replace('_', '-')}"
-    typed = {one for own in ctx.command.params if _given(ctx, own.name) for one in own.opts}
-    if flag in typed and exc.message.startswith(f"{name} "):
+    typed_flags = {option for param in ctx.command.params if _was_passed(ctx, param.name) for option in param.opts}
+    if flag in typed_flags and exc.message.startswith(f"{name} "):
         exc.message = flag + exc.message.removeprefix(name)
 
 
@@ -251,14 +255,14 @@ def _name_tenant_in_error(session: CliSession, exc: RedriveError) -> None:
         exc.hint = f"{exc.hint}; " * bool(exc.hint) + f"{setting}, unless you pass --all-tenants"
 
 
-def _given(ctx: typer.Context, name: str | None) -> bool:
+def _was_passed(ctx: typer.Context, name: str | None) -> bool:
     source = ctx.get_parameter_source(name or "")
     return source is not None and source.name == "COMMANDLINE"
 
 
-def _run(ctx: typer.Context, session: CliSession, function: Callable[[], int | None]) -> int:
-    out = session.out
-    out.set_up_logging()
+def _run_command(ctx: typer.Context, session: CliSession, function: Callable[[], int | None]) -> int:
+    output = session.out
+    output.set_up_logging()
     try:
         try:
             status = function() or 0
@@ -268,22 +272,22 @@ def _run(ctx: typer.Context, session: CliSession, function: Callable[[], int | N
     except RedriveError as exc:
         _name_flag_in_error(ctx, exc)
         _name_tenant_in_error(session, exc)
-        out.error(exc)
-        if out.verbosity > 0 and exc.__cause__ is not None and out.is_table:
+        output.error(exc)
+        if output.verbosity > 0 and exc.__cause__ is not None and output.is_table:
             traceback.print_exception(exc.__cause__)
         return exc.exit_status
     except KeyboardInterrupt:
-        out.failure({"code": "interrupted", "message": "interrupted", "param": None, "hint": None})
+        output.failure({"code": "interrupted", "message": "interrupted", "param": None, "hint": None})
         return INTERRUPTED
     except BrokenPipeError:
         silence_stdout()
         return session.status
     except OSError as exc:
         if exc.errno not in UNWRITABLE:
-            return unexpected(out, exc)
-        return unwritten(out, exc)
+            return unexpected(output, exc)
+        return unwritten(output, exc)
     except Exception as exc:
-        return unexpected(out, exc)
+        return unexpected(output, exc)
     return status
 
 
@@ -309,12 +313,12 @@ def silence_stdout() -> None:
 
 def unexpected(out: Output, exc: Exception) -> int:
     """Report an unexpected exception, with its traceback if ``-v`` was passed, and return the exit code."""
-    place = traceback.extract_tb(exc.__traceback__)[-1] if exc.__traceback__ else None
-    at = f" at {os.path.basename(place.filename)}:{place.lineno}" if place else ""  # noqa: PTH119 - display only
+    frame = traceback.extract_tb(exc.__traceback__)[-1] if exc.__traceback__ else None
+    location = f" at {os.path.basename(frame.filename)}:{frame.lineno}" if frame else ""  # noqa: PTH119 - display only
     out.failure(
         {
             "code": "internal",
-            "message": f"unexpected {type(exc).__name__}{at}",
+            "message": f"unexpected {type(exc).__name__}{location}",
             "param": None,
             "hint": "this is a bug in redrive; run with -v for the traceback" if out.verbosity < 1 else None,
         }

@@ -27,23 +27,25 @@ def check_address(session: CliSession, settings: DestinationSettings) -> None:
         settings.target(policy)
     except ForbiddenAddress as exc:
         target = parse_url(settings.url)
-        wanted = []
+        config_lines = []
         if target.scheme == "http" and not policy.allow_http:
-            wanted.append("allow_http = true")
+            config_lines.append("allow_http = true")
         if target.port not in policy.allowed_ports:
             ports = sorted({*policy.allowed_ports, target.port})
-            wanted.append(f"allowed_ports = {ports}")
+            config_lines.append(f"allowed_ports = {ports}")
         networks = _missing_networks(policy, target.host)
         if networks:
-            listed = [*map(str, policy.allowed_private), *networks]
-            wanted.append(f"allowed_private = {listed}".replace("'", '"'))
+            allowed_networks = [*map(str, policy.allowed_private), *networks]
+            config_lines.append(f"allowed_private = {allowed_networks}".replace("'", '"'))
         flag = (
             " and pass --allow-http for this destination" if target.scheme == "http" and not settings.allow_http else ""
         )
         hint = exc.hint
-        if wanted:
-            more = f",{flag}" if flag else ""
-            hint = "\n".join([f"to allow this URL, put these lines at the top of redrive.toml{more}:", *wanted])
+        if config_lines:
+            flag_suffix = f",{flag}" if flag else ""
+            hint = "\n".join(
+                [f"to allow this URL, put these lines at the top of redrive.toml{flag_suffix}:", *config_lines]
+            )
         elif flag:
             hint = "to allow this URL, pass --allow-http for this destination"
         raise ForbiddenAddress(exc.message, param=exc.param, hint=hint) from None
@@ -63,9 +65,9 @@ def warn_of_files(session: CliSession, settings: DestinationSettings) -> None:
     """Warn about an unusable certificate file. This is not an error, because it may exist only on worker hosts."""
     if session.far is not None:
         return  # the server reads them
-    found = unusable(settings.tls())
-    if found is not None:
-        setting, code = found
+    problem = unusable(settings.tls())
+    if problem is not None:
+        setting, code = problem
         advice = "save it as PEM (Base-64)" if code == "not_pem" else "workers need a PEM (Base-64) file at that path"
         session.out.warn(f"{setting} {getattr(settings, setting)} cannot be used on this host ({code}): {advice}")
 

@@ -59,11 +59,11 @@ def last(view: DeliveryView | DeadLetterView) -> str:
 
 def pause_text(pause: PauseView, names: Mapping[str, str], now: int) -> str:
     """Format a pause: ``destination orders is paused by ada since ... until ...: reason``."""
-    what = "everything" if pause.kind == "all" else f"{pause.kind} {names.get(pause.name, pause.name)}"
+    subject = "everything" if pause.kind == "all" else f"{pause.kind} {names.get(pause.name, pause.name)}"
     until = "resumed" if pause.until_at is None else f"{utc(pause.until_at)} ({ago(pause.until_at, now)})"
     since = f"{utc(pause.paused_at)} ({ago(pause.paused_at, now)})"
     age = "; expiry is suspended" if pause.age == "stop" else ""
-    return f"{what} is paused by {pause.actor} since {since} until {until}: {pause.reason}{age}"
+    return f"{subject} is paused by {pause.actor} since {since} until {until}: {pause.reason}{age}"
 
 
 def explain_status(view: StatusView, names: Mapping[str, str] | None = None, closed: Sequence[str] = ()) -> str:
@@ -74,58 +74,59 @@ def explain_status(view: StatusView, names: Mapping[str, str] | None = None, clo
     names = names or {}
     due, dead = view.due, view.dead_letters_open
     oldest = f", the oldest for {span(_whole_seconds(view.oldest_due_us))}" if view.oldest_due_us else ""
-    letters = f"{dead} open dead {'letter' if dead.count == 1 and not dead.more else 'letters'}"
-    open_letters = f"; {letters}" if dead.count else ""
-    dead_next = "see why: redrive dead count" if dead.count else "nothing to do"
-    everything = [pause for pause in view.pauses if pause.kind == "all"]
-    paused, pauses, undo, start = "", "", "", "start one: redrive up"
-    for pause in [*everything, *view.pauses][:1]:
-        more = f", and {plural(len(view.pauses) - 1, 'more pause')}" if len(view.pauses) > 1 else ""
-        paused = f"{pause_text(pause, names, view.now_at)}{more}"
-        undo = f"redrive resume {gate_options(pause.kind, pause.name, names)} --reason over"
-        pauses, start = f"; {paused}", f"{start}, and end the pause: {undo}"
+    dead_letters_text = f"{dead} open dead {'letter' if dead.count == 1 and not dead.more else 'letters'}"
+    dead_suffix = f"; {dead_letters_text}" if dead.count else ""
+    dead_next_step = "see why: redrive dead count" if dead.count else "nothing to do"
+    global_pauses = [pause for pause in view.pauses if pause.kind == "all"]
+    pause_summary, pause_suffix, resume_command, start_hint = "", "", "", "start one: redrive up"
+    for pause in [*global_pauses, *view.pauses][:1]:
+        more_text = f", and {plural(len(view.pauses) - 1, 'more pause')}" if len(view.pauses) > 1 else ""
+        pause_summary = f"{pause_text(pause, names, view.now_at)}{more_text}"
+        resume_command = f"redrive resume {gate_options(pause.kind, pause.name, names)} --reason over"
+        pause_suffix, start_hint = f"; {pause_summary}", f"{start_hint}, and end the pause: {resume_command}"
     if view.expired_leases and not view.workers:
         lost = plural(view.expired_leases, "attempt")
-        return f"stopped: {lost} lost their worker, and none is running{pauses}{open_letters} | {start}"
+        return f"stopped: {lost} lost their worker, and none is running{pause_suffix}{dead_suffix} | {start_hint}"
     if due.count and not view.workers:
-        return f"stopped: {due} due{oldest}, and no worker is running{pauses}{open_letters} | {start}"
-    missing = [
-        f"{item.handler} (envelope {item.envelope_version}), for which {_wait(item.waiting)}" for item in view.unclaimed
+        return f"stopped: {due} due{oldest}, and no worker is running{pause_suffix}{dead_suffix} | {start_hint}"
+    unclaimed = [
+        f"{item.handler} (envelope {item.envelope_version}), for which {_waiting_text(item.waiting)}"
+        for item in view.unclaimed
     ]
-    if missing and view.workers:
-        known = ", ".join(missing)
-        return f"partly stopped: no running worker executes {known}{open_letters} | start one that does"
-    if paused:
-        worst = "stopped" if everything else "partly stopped"
-        return f"{worst}: {paused}{open_letters} | end it with: {undo}"
+    if unclaimed and view.workers:
+        unclaimed_text = ", ".join(unclaimed)
+        return f"partly stopped: no running worker executes {unclaimed_text}{dead_suffix} | start one that does"
+    if pause_summary:
+        severity = "stopped" if global_pauses else "partly stopped"
+        return f"{severity}: {pause_summary}{dead_suffix} | end it with: {resume_command}"
     if view.stuck_handlers:
         stuck = ", ".join(f"{name} ({plural(count, 'attempt')})" for name, count in view.stuck_handlers.items())
-        return f"partly stopped: stuck past the timeout: {stuck}{open_letters} | restart the worker if this persists"
+        return f"partly stopped: stuck past the timeout: {stuck}{dead_suffix} | restart the worker if this persists"
     for load in view.overloads[:1]:
-        return f"{capacity.overload(load)}{open_letters} | {capacity.helps(load)}"
+        return f"{capacity.overload(load)}{dead_suffix} | {capacity.helps(load)}"
     if view.held.count:
-        singly = view.held_singly
-        others = Count(view.held.count - singly.count, view.held.more or singly.more)
+        held_by_operator = view.held_singly
+        held_by_destination = Count(view.held.count - held_by_operator.count, view.held.more or held_by_operator.more)
         parts = []
-        if others.count:
-            parts.append(f"{others} waiting for a disabled destination")
-        if singly.count:
-            parts.append(f"{singly} {'is' if singly == Count(1) else 'are'} held by an operator")
-        asked = "redrive destination list" if others.count else "redrive delivery list --held"
-        return f"partly held: {', '.join(parts)}{open_letters} | {asked}"
+        if held_by_destination.count:
+            parts.append(f"{held_by_destination} waiting for a disabled destination")
+        if held_by_operator.count:
+            parts.append(f"{held_by_operator} {'is' if held_by_operator == Count(1) else 'are'} held by an operator")
+        list_command = "redrive destination list" if held_by_destination.count else "redrive delivery list --held"
+        return f"partly held: {', '.join(parts)}{dead_suffix} | {list_command}"
     if due.count and closed:
-        more = f", and {view.closed_total - 1:,} more blocked" if view.closed_total > 1 else ""
-        worst = "stopped" if view.closed[0].kind == "all" else "partly stopped"
-        return f"{worst}: {closed[0]}{more}{open_letters} | {_diagnostic_command(view.closed[0], names)}"
+        more_text = f", and {view.closed_total - 1:,} more blocked" if view.closed_total > 1 else ""
+        severity = "stopped" if view.closed[0].kind == "all" else "partly stopped"
+        return f"{severity}: {closed[0]}{more_text}{dead_suffix} | {_diagnostic_command(view.closed[0], names)}"
     if due.count:
-        return f"working: {due} due{oldest}, {plural(len(view.workers), 'worker')}{open_letters} | {dead_next}"
-    live = view.dispositions["waiting"].count + view.dispositions["leased"].count
-    if live:
-        waits = f"{view.dispositions['waiting']} scheduled for later, {view.dispositions['leased']} running"
-        rest = dead_next if view.workers else "no worker is running; start one: redrive up"
-        return f"on time: {waits}{open_letters} | {rest}"
+        return f"working: {due} due{oldest}, {plural(len(view.workers), 'worker')}{dead_suffix} | {dead_next_step}"
+    unfinished_count = view.dispositions["waiting"].count + view.dispositions["leased"].count
+    if unfinished_count:
+        pending_text = f"{view.dispositions['waiting']} scheduled for later, {view.dispositions['leased']} running"
+        next_step = dead_next_step if view.workers else "no worker is running; start one: redrive up"
+        return f"on time: {pending_text}{dead_suffix} | {next_step}"
     if dead.count:
-        return f"idle: no pending deliveries; {letters} | {dead_next}"
+        return f"idle: no pending deliveries; {dead_letters_text} | {dead_next_step}"
     if not view.accepted.count:
         return "empty: no deliveries yet | add one with redrive publish or redrive enqueue"
     return "idle: all deliveries have finished | nothing to do"
@@ -135,13 +136,13 @@ def explain_failing(failing: Sequence[FailingDestination], view: StatusView, nam
     """Summarize failing destinations, given worst first, as ``cause | next step``."""
     worst = failing[0]
     since = "" if worst.since_at is None else f" since {utc(worst.since_at)} ({ago(worst.since_at, view.now_at)})"
-    others = f", and {len(failing) - 1:,} more" if len(failing) > 1 else ""
+    more_text = f", and {len(failing) - 1:,} more" if len(failing) > 1 else ""
     details = f"; {counted(view.dead_letters_open, 'open dead letter')}" if view.dead_letters_open.count else ""
-    step = "redrive dead count"
+    next_command = "redrive dead count"
     if view.dispositions["waiting"].count:
-        step = _why_destination(worst.destination, names)
+        next_command = _why_destination_command(worst.destination, names)
         details += "" if view.workers else "; no worker is running"
-    return f"failing: destination {worst.name}{since}{others}{details} | see why: {step}"
+    return f"failing: destination {worst.name}{since}{more_text}{details} | see why: {next_command}"
 
 
 def _diagnostic_command(view: GateView, names: Mapping[str, str]) -> str:
@@ -150,16 +151,16 @@ def _diagnostic_command(view: GateView, names: Mapping[str, str]) -> str:
         return "redrive limit list"
     if view.kind != "destination":
         return "redrive why" if view.kind == "all" else f"redrive why --{view.kind} {shlex.quote(view.name)}"
-    return _why_destination(view.name, names)
+    return _why_destination_command(view.name, names)
 
 
-def _why_destination(destination: str, names: Mapping[str, str]) -> str:
+def _why_destination_command(destination: str, names: Mapping[str, str]) -> str:
     name = names.get(destination, destination)
-    alike = sum(other == name for other in names.values()) > 1  # Several tenants use this name.
-    return f"redrive why --destination {shlex.quote(destination if alike else name)}"
+    is_ambiguous = sum(other_name == name for other_name in names.values()) > 1  # Several tenants use this name.
+    return f"redrive why --destination {shlex.quote(destination if is_ambiguous else name)}"
 
 
-def _wait(count: Count) -> str:
+def _waiting_text(count: Count) -> str:
     return f"{counted(count, 'delivery')} {'is' if count == Count(1) else 'are'} waiting"
 
 

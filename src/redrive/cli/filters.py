@@ -29,26 +29,26 @@ _COMPLETIONS: Final = {"destination": complete_destination, "handler": complete_
 
 
 def filter_option(
-    annotation: Any, name: str, text: str, metavar: str | None = "TEXT", *aliases: str, **more: Any
+    annotation: Any, name: str, text: str, metavar: str | None = "TEXT", *aliases: str, **option_kwargs: Any
 ) -> Any:
     """Declare an option in the help's Filters panel."""
     return Annotated[
-        annotation, typer.Option(name, *aliases, help=text, metavar=metavar, rich_help_panel="Filters", **more)
+        annotation, typer.Option(name, *aliases, help=text, metavar=metavar, rich_help_panel="Filters", **option_kwargs)
     ]
 
 
 def filter_options(of: type[DeliveryFilter | DeadLetterFilter]) -> dict[str, Any]:
     """Declare an option for each shared filter parameter, keyed by filter field."""
     return {
-        one.field: filter_option(
-            (str if one.kind is datetime else one.kind) | None,
-            f"{one.flag}/{one.option(False)}" if one.kind is bool else one.flag,
-            one.describe(of),
-            _METAVARS.get(one.kind, one.name.upper()),
-            *(["--task"] if one.name == "scope" else []),
-            autocompletion=_COMPLETIONS.get(one.name),
+        parameter.field: filter_option(
+            (str if parameter.kind is datetime else parameter.kind) | None,
+            f"{parameter.flag}/{parameter.option(False)}" if parameter.kind is bool else parameter.flag,
+            parameter.describe(of),
+            _METAVARS.get(parameter.kind, parameter.name.upper()),
+            *(["--task"] if parameter.name == "scope" else []),
+            autocompletion=_COMPLETIONS.get(parameter.name),
         )
-        for one in PARAMETERS
+        for parameter in PARAMETERS
     }
 
 
@@ -77,13 +77,13 @@ All = Annotated[bool, typer.Option("--all", help="List all results, ignoring --l
 
 def print_pages(session: CliSession, pages: Iterator[Any], show: Any, nothing: Callable[[], str]) -> None:
     """Print each page as a table, followed by the cursor of the next page."""
-    found, cursor = False, None
+    has_items, cursor = False, None
     for page in pages:
         cursor = page.next
         if page.items:
             show(page.items)
-            found = True
-    if not found:
+            has_items = True
+    if not has_items:
         session.out.note(nothing())
     elif cursor is not None:
         session.out.note(f"for more results, pass --after {cursor}, or --all")
@@ -122,16 +122,20 @@ def destination_id(session: CliSession, name: str | None, tenant: str | None, ha
 
 def nothing(session: CliSession, what: str, filters: DeadLetterFilter | DeliveryFilter) -> str:
     """Return the message for an empty result, with a suggestion if a filter contains an unknown name."""
-    wrong = session.operations.naming.unknown(filters)
-    if wrong is None:
+    error = session.operations.naming.unknown(filters)
+    if error is None:
         return f"no {what} matches"
-    return f"no {what} matches; {wrong.message}" + (f" ({wrong.hint})" if wrong.hint else "")
+    return f"no {what} matches; {error.message}" + (f" ({error.hint})" if error.hint else "")
 
 
 def common_filter(session: CliSession, options: Mapping[str, Any]) -> dict[str, Any]:
     """Parse the filters that deliveries and dead letters share."""
-    now, values = session.now(), {one.field: plain(options[one.field]) for one in PARAMETERS}
-    times = {one.field: read_past(values[one.field], now, one.name) for one in PARAMETERS if one.kind is datetime}
+    now, values = session.now(), {parameter.field: plain(options[parameter.field]) for parameter in PARAMETERS}
+    times = {
+        parameter.field: read_past(values[parameter.field], now, parameter.name)
+        for parameter in PARAMETERS
+        if parameter.kind is datetime
+    }
     destination = destination_id(session, values["destination"], values["tenant"], values["handler"])
     return {**values, **times, "destination": destination}
 
@@ -140,12 +144,12 @@ def delivery_filter(session: CliSession, options: Mapping[str, Any]) -> Delivery
     """Build a delivery filter from the options."""
     states = None
     if options["state"]:
-        states = tuple(_state(word) for text in options["state"] for word in text.split(","))
+        states = tuple(_parse_state(word) for text in options["state"] for word in text.split(","))
     return DeliveryFilter(**common_filter(session, options), dispositions=states, held=options["held"])
 
 
-def _state(word: str) -> Disposition:
+def _parse_state(name: str) -> Disposition:
     with contextlib.suppress(KeyError):
-        return Disposition[word.strip().upper()]
-    known = ", ".join(item.label for item in Disposition)
-    raise InvalidInput(f"unknown state {word!r}", param="state", hint=f"one of: {known}")
+        return Disposition[name.strip().upper()]
+    valid_states = ", ".join(state.label for state in Disposition)
+    raise InvalidInput(f"unknown state {name!r}", param="state", hint=f"one of: {valid_states}")

@@ -19,27 +19,29 @@ _PANEL: Final = "Limit scope (choose one)"
 T = TypeVar("T")
 
 
-def _one(annotation: Any, flag: str, text: str, *aliases: str, **more: Any) -> Any:
-    return Annotated[annotation, typer.Option(flag, *aliases, help=text, rich_help_panel=_PANEL, **more)]
+def _scope_option(annotation: Any, flag: str, text: str, *aliases: str, **option_kwargs: Any) -> Any:
+    return Annotated[annotation, typer.Option(flag, *aliases, help=text, rich_help_panel=_PANEL, **option_kwargs)]
 
 
 GATE: Final[Mapping[str, Any]] = {
-    "everything": _one(bool, "--all", "Apply to all deliveries"),
-    "handler": _one(str | None, "--handler", "Apply to this handler", metavar="NAME", autocompletion=complete_handler),
-    "destination": _one(
+    "everything": _scope_option(bool, "--all", "Apply to all deliveries"),
+    "handler": _scope_option(
+        str | None, "--handler", "Apply to this handler", metavar="NAME", autocompletion=complete_handler
+    ),
+    "destination": _scope_option(
         str | None,
         "--destination",
         "Apply to this destination, by name or ID",
         metavar="NAME",
         autocompletion=complete_destination,
     ),
-    "tenant": _one(
+    "tenant": _scope_option(
         str | None, "--tenant", "Apply to this tenant; with --destination, the tenant that owns it", metavar="NAME"
     ),
-    "credential": _one(
+    "credential": _scope_option(
         str | None, "--credential", "Apply to all destinations with this credential scope", metavar="NAME"
     ),
-    "as_is": _one(
+    "as_is": _scope_option(
         bool,
         "--as-is",
         "Accept a name that has not been used yet; with --destination, select a job destination instead of a "
@@ -59,25 +61,25 @@ def gate_of(session: CliSession, options: Mapping[str, Any], *, ahead: bool = Fa
 
     Raises :class:`InvalidInput` unless exactly one scope is selected, and :class:`NotFound` for an unknown name.
     """
-    gate = _named(options)
-    meant = session.operations.naming.resolve(gate, tenant=options["tenant"], as_is=options["as_is"])
-    found, seen = meant.gates[0], meant.seen[0]
-    _warn_if_shared(session, found)
-    if not seen and not options["as_is"]:
-        close = "" if meant.near is None else f"did you mean {meant.near}? "
-        unknown = f"unknown {gate.kind.label} {gate.name!r}"
+    gate = _gate_from_options(options)
+    resolution = session.operations.naming.resolve(gate, tenant=options["tenant"], as_is=options["as_is"])
+    resolved_gate, is_known = resolution.gates[0], resolution.seen[0]
+    _warn_if_shared(session, resolved_gate)
+    if not is_known and not options["as_is"]:
+        suggestion = "" if resolution.near is None else f"did you mean {resolution.near}? "
+        message = f"unknown {gate.kind.label} {gate.name!r}"
         if not ahead or gate.kind is GateKind.DESTINATION:
-            own = " (job destinations only)" if gate.kind is GateKind.DESTINATION else ""
-            hint = f"{close}--as-is accepts a name that has no deliveries yet{own}"
-            raise NotFound(unknown, param=gate.kind.label, hint=hint)
-        session.out.warn(f"{unknown}: the limit will apply from its first delivery. {close}".rstrip())
-    if meant.other and options["as_is"]:
+            restriction = " (job destinations only)" if gate.kind is GateKind.DESTINATION else ""
+            hint = f"{suggestion}--as-is accepts a name that has no deliveries yet{restriction}"
+            raise NotFound(message, param=gate.kind.label, hint=hint)
+        session.out.warn(f"{message}: the limit will apply from its first delivery. {suggestion}".rstrip())
+    if resolution.other and options["as_is"]:
         session.out.warn(
             f"this affects only the job destination {gate.name}; for the webhook destination, omit --as-is"
         )
-    elif meant.other:
+    elif resolution.other:
         session.out.warn(f"this affects only the webhook destination {gate.name}; for the job destination, add --as-is")
-    return found, seen
+    return resolved_gate, is_known
 
 
 def at_gate(session: CliSession, options: Mapping[str, Any], act: Callable[[Gate], T]) -> tuple[Gate, T]:
@@ -86,18 +88,18 @@ def at_gate(session: CliSession, options: Mapping[str, Any], act: Callable[[Gate
     If ``act`` raises :class:`NotFound` for a webhook destination, try the job destination of the same name, which may
     have been paused or limited before the registration. If both fail, raise the first error.
     """
-    gate = _named(options)
-    meant = session.operations.naming.resolve(gate, tenant=options["tenant"], as_is=options["as_is"])
-    missing: list[NotFound] = []
-    for one in meant.gates:
+    gate = _gate_from_options(options)
+    resolution = session.operations.naming.resolve(gate, tenant=options["tenant"], as_is=options["as_is"])
+    not_found_errors: list[NotFound] = []
+    for candidate in resolution.gates:
         try:
-            result = act(one)
+            result = act(candidate)
         except NotFound as exc:
-            missing.append(exc)
+            not_found_errors.append(exc)
         else:
-            _warn_if_shared(session, one)
-            return one, result
-    raise missing[0]
+            _warn_if_shared(session, candidate)
+            return candidate, result
+    raise not_found_errors[0]
 
 
 def _warn_if_shared(session: CliSession, gate: Gate) -> None:
@@ -107,10 +109,10 @@ def _warn_if_shared(session: CliSession, gate: Gate) -> None:
         session.out.warn(f"{gate} is shared by all tenants, so this does not affect only {session.selected_tenant}")
 
 
-def _named(options: Mapping[str, Any]) -> Gate:
+def _gate_from_options(options: Mapping[str, Any]) -> Gate:
     """Build the limit scope from the options, without resolving a destination's name."""
     destination, tenant, as_is = options["destination"], options["tenant"], options["as_is"]
-    named = [name for name in GATE if name != "as_is" and options[name] not in (None, False)]
+    selected_options = [name for name in GATE if name != "as_is" and options[name] not in (None, False)]
     if destination is not None and tenant is not None:
         if as_is:
             raise InvalidInput(
@@ -118,11 +120,11 @@ def _named(options: Mapping[str, Any]) -> Gate:
                 param="tenant",
                 hint="remove either --tenant or --as-is",
             )
-        named.remove("tenant")
-    if len(named) != 1:
-        message = "more than one limit scope was selected" if named else "no limit scope was selected"
+        selected_options.remove("tenant")
+    if len(selected_options) != 1:
+        message = "more than one limit scope was selected" if selected_options else "no limit scope was selected"
         raise InvalidInput(message, param="gate", hint=HINT)
-    kind = named[0]
+    kind = selected_options[0]
     if kind == "everything":
         return Gate(GateKind.ALL)
     check = check_slug if kind == "handler" else check_label
@@ -138,22 +140,24 @@ def gate_options(kind: str, name: str, names: Mapping[str, str]) -> str:
     """Format the options that select a scope: ``--destination acme``. ``names`` maps destination IDs to names."""
     if kind == "all":
         return "--all"
-    called, more = names.get(name, name), ""
+    display_name, extra_flag = names.get(name, name), ""
     if kind == "destination" and name in names:
-        alike = sum(other == called for other in names.values()) > 1
-        called = name if alike else called
+        is_ambiguous = sum(other_name == display_name for other_name in names.values()) > 1
+        display_name = name if is_ambiguous else display_name
     elif kind == "destination" and name in names.values():
-        more = " --as-is"
-    return f"--{kind} {shlex.quote(called)}{more}"
+        extra_flag = " --as-is"
+    return f"--{kind} {shlex.quote(display_name)}{extra_flag}"
 
 
 def gates_json(session: CliSession, views: Iterable[Record]) -> Iterator[dict[str, Any]]:
     """Yield limits or pauses as JSON, adding the name and tenant of webhook destinations."""
-    registered = session.operations.naming.destinations()
+    destinations = session.operations.naming.destinations()
     for view in views:
-        shown = view.as_dict()
-        tenant, name = registered.get(shown["name"], (None, None)) if shown["kind"] == "destination" else (None, None)
-        yield {**shown, "destination_name": name, "destination_tenant": tenant}
+        document = view.as_dict()
+        tenant, name = (
+            destinations.get(document["name"], (None, None)) if document["kind"] == "destination" else (None, None)
+        )
+        yield {**document, "destination_name": name, "destination_tenant": tenant}
 
 
 def gate_json(session: CliSession, view: Record) -> dict[str, Any]:

@@ -37,20 +37,20 @@ class RootGroup(CliGroup):
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         """Return the named command, labelled with its help section, or None if there is no such command."""
-        found: Any = super().get_command(ctx, cmd_name)
-        if found is not None:
-            found.rich_help_panel = next(title for title, section in _SECTIONS.items() if cmd_name in section)
-        return found
+        command: Any = super().get_command(ctx, cmd_name)
+        if command is not None:
+            command.rich_help_panel = next(title for title, section in _SECTIONS.items() if cmd_name in section)
+        return command
 
-    def main(self, args: Sequence[str] | None = None, *rest: Any, **extra: Any) -> Any:
+    def main(self, args: Sequence[str] | None = None, *extra_args: Any, **extra: Any) -> Any:
         """Run the command and exit with redrive's exit code. The JSON modes report usage errors as JSON too."""
         argv = list(sys.argv[1:] if args is None else args)
         if sys.stdout is None:  # The caller closed stdout (``>&-``).
             sys.stdout = open(os.devnull, "w")  # noqa: SIM115, PTH123 - stays open until exit
         extra["standalone_mode"] = False
-        out = Output(_mode(argv), verbosity=_verbosity(argv))
+        output = Output(_find_output_mode(argv), verbosity=_count_verbosity(argv))
         try:
-            result = super().main(argv, *rest, **extra)
+            result = super().main(argv, *extra_args, **extra)
             sys.stdout.flush()
             status = result if isinstance(result, int) else 0
         except BrokenPipeError:
@@ -59,42 +59,42 @@ class RootGroup(CliGroup):
         except (KeyboardInterrupt, typer.Abort):
             status = INTERRUPTED
         except OSError as exc:
-            status = unwritten(out, exc) if exc.errno in UNWRITABLE else unexpected(out, exc)
+            status = unwritten(output, exc) if exc.errno in UNWRITABLE else unexpected(output, exc)
         except Exception as exc:
-            status = _usage(out, exc) if hasattr(exc, "format_message") else unexpected(out, exc)
+            status = _report_usage_error(output, exc) if hasattr(exc, "format_message") else unexpected(output, exc)
         sys.exit(status)
 
 
-def _usage(out: Output, exc: Any) -> int:
+def _report_usage_error(output: Output, exc: Any) -> int:
     message = str(exc.format_message()).rstrip(".")
     context = getattr(exc, "ctx", None)
     hint = f"see: {context.command_path} --help" if context is not None else None
     param = getattr(getattr(exc, "param", None), "name", None)
     if type(exc).__name__ == "NoArgsIsHelpError":
-        out.err.print(message, soft_wrap=True)
+        output.err.print(message, soft_wrap=True)
     else:
-        out.failure({"code": "usage", "message": message.replace("\n\t", " "), "param": param, "hint": hint})
+        output.failure({"code": "usage", "message": message.replace("\n\t", " "), "param": param, "hint": hint})
     return 2
 
 
-def _mode(argv: Sequence[str]) -> OutputMode:
+def _find_output_mode(argv: Sequence[str]) -> OutputMode:
     """Find the output mode without parsing the command line, which may be invalid."""
-    chosen = OutputMode.TABLE
-    for before, word in zip(("", *argv), argv, strict=False):
+    mode = OutputMode.TABLE
+    for previous_arg, arg in zip(("", *argv), argv, strict=False):
         value = None
-        if before in ("-o", "--output"):
-            value = word
-        elif word.startswith("--output="):
-            value = word.partition("=")[2]
-        elif word.startswith("-o") and len(word) > 2:
-            value = word[2:].removeprefix("=")
+        if previous_arg in ("-o", "--output"):
+            value = arg
+        elif arg.startswith("--output="):
+            value = arg.partition("=")[2]
+        elif arg.startswith("-o") and len(arg) > 2:
+            value = arg[2:].removeprefix("=")
         with contextlib.suppress(ValueError):
-            chosen = OutputMode(value) if value is not None else chosen
-    return chosen
+            mode = OutputMode(value) if value is not None else mode
+    return mode
 
 
-def _verbosity(argv: Sequence[str]) -> int:
-    return sum(word in ("-v", "-vv", "--verbose") for word in argv)
+def _count_verbosity(argv: Sequence[str]) -> int:
+    return sum(arg in ("-v", "-vv", "--verbose") for arg in argv)
 
 
 def _print_version(value: bool) -> None:
@@ -171,12 +171,16 @@ def application(first: str | None = None) -> typer.Typer:
         context_settings={"help_option_names": ["-h", "--help"]},
     )
     root(app, Version, TEXT)
-    for name in dict.fromkeys(module for word, module in MODULES.items() if first in (None, word)):
+    for name in dict.fromkeys(module for command_name, module in MODULES.items() if first in (None, command_name)):
         module = importlib.import_module(f"redrive.cli.commands.{name}")
         if hasattr(module, "register"):
             module.register(app)
         else:
-            app.add_typer(module.group, name=next(word for word in MODULES if MODULES[word] == name), cls=CliGroup)
+            app.add_typer(
+                module.group,
+                name=next(command_name for command_name in MODULES if MODULES[command_name] == name),
+                cls=CliGroup,
+            )
     return app
 
 
@@ -189,12 +193,12 @@ def __getattr__(name: str) -> Any:
 
 def first_word(argv: Sequence[str]) -> str | None:
     """Return the command name: the first argument that is neither an option nor an option's value."""
-    words = iter(argv)
-    for word in words:
-        if word in VALUED:
-            next(words, None)
-        elif not word.startswith("-"):
-            return word
+    args = iter(argv)
+    for arg in args:
+        if arg in VALUED:
+            next(args, None)
+        elif not arg.startswith("-"):
+            return arg
     return None
 
 

@@ -13,148 +13,172 @@ from redrive.domain.policy import Jitter, OnUnknown, Policy
 from redrive.errors import ConfigError, InvalidInput
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
-_EVENTS: Final = "Events and signing"
-_RETRY: Final = "Retry policy"
-_CONNECTION: Final = "Connection"
-_RESPONSE: Final = "Response handling"
+_EVENTS_PANEL: Final = "Events and signing"
+_RETRY_PANEL: Final = "Retry policy"
+_CONNECTION_PANEL: Final = "Connection"
+_RESPONSE_PANEL: Final = "Response handling"
 
 
 def _option(annotation: Any, name: str, panel: str, text: str, metavar: str | None = None) -> Any:
     return Annotated[annotation | None, typer.Option(name, help=text, rich_help_panel=panel, metavar=metavar)]
 
 
-def _one(name: str, panel: str, text: str, metavar: str = "TEXT") -> Any:
+def _text_option(name: str, panel: str, text: str, metavar: str = "TEXT") -> Any:
     return _option(str, name, panel, text, metavar)
 
 
-def _many(name: str, panel: str, text: str, metavar: str = "TEXT") -> Any:
+def _repeatable_option(name: str, panel: str, text: str, metavar: str = "TEXT") -> Any:
     return _option(list[str], name, panel, f"{text}; repeatable", metavar)
 
 
 OPTIONS: Final[Mapping[str, Any]] = {
-    "event_types": _many(
+    "event_types": _repeatable_option(
         "--event-type",
-        _EVENTS,
+        _EVENTS_PANEL,
         "Event type to subscribe to, such as order.paid, order.* or order.** (default: all)",
         "FILTER",
     ),
-    "scope": _one(
+    "scope": _text_option(
         "--scope",
-        _EVENTS,
+        _EVENTS_PANEL,
         "Label within the tenant, such as a project, for deliveries whose event has no scope",
         "NAME",
     ),
-    "headers": _many(
+    "headers": _repeatable_option(
         "--header",
-        _EVENTS,
+        _EVENTS_PANEL,
         "Header to send with every request, with credentials written as 'Name: env:VAR'",
         "'NAME: VALUE'",
     ),
-    "secrets": _many("--secret", _EVENTS, "Reference to a signing secret: env:NAME or file:/path", "REF"),
-    "generate_secret": _one("--generate-secret", _EVENTS, "Write a new signing secret to this file and use it", "FILE"),
-    "max_attempts": _option(int, "--max-attempts", _RETRY, "Maximum attempts, including the first (default: 24)", "N"),
-    "max_age": _one(
+    "secrets": _repeatable_option(
+        "--secret", _EVENTS_PANEL, "Reference to a signing secret: env:NAME or file:/path", "REF"
+    ),
+    "generate_secret": _text_option(
+        "--generate-secret", _EVENTS_PANEL, "Write a new signing secret to this file and use it", "FILE"
+    ),
+    "max_attempts": _option(
+        int, "--max-attempts", _RETRY_PANEL, "Maximum attempts, including the first (default: 24)", "N"
+    ),
+    "max_age": _text_option(
         "--max-age",
-        _RETRY,
+        _RETRY_PANEL,
         "Age at which an unfinished delivery is dead-lettered (default: 7d for webhooks, 2d for jobs)",
         "TIME",
     ),
-    "base": _one("--base", _RETRY, "Delay before the first retry (default: 5s for webhooks, 1s for jobs)", "TIME"),
-    "factor": _option(
-        float, "--factor", _RETRY, "Exponential backoff multiplier (default: 4 for webhooks, 2 for jobs)", "X"
+    "base": _text_option(
+        "--base", _RETRY_PANEL, "Delay before the first retry (default: 5s for webhooks, 1s for jobs)", "TIME"
     ),
-    "cap": _one("--cap", _RETRY, "Maximum retry delay (default: 8h for webhooks, 3h for jobs)", "TIME"),
-    "floor": _one("--floor", _RETRY, "Minimum retry delay (default: 1s for webhooks, 0s for jobs)", "TIME"),
-    "jitter": _option(Jitter, "--jitter", _RETRY, "How retry delays are randomized (default: equal)"),
-    "retry_after_cap": _one("--retry-after-cap", _RETRY, "Maximum Retry-After delay to honour (default: 1d)", "TIME"),
+    "factor": _option(
+        float, "--factor", _RETRY_PANEL, "Exponential backoff multiplier (default: 4 for webhooks, 2 for jobs)", "X"
+    ),
+    "cap": _text_option("--cap", _RETRY_PANEL, "Maximum retry delay (default: 8h for webhooks, 3h for jobs)", "TIME"),
+    "floor": _text_option(
+        "--floor", _RETRY_PANEL, "Minimum retry delay (default: 1s for webhooks, 0s for jobs)", "TIME"
+    ),
+    "jitter": _option(Jitter, "--jitter", _RETRY_PANEL, "How retry delays are randomized (default: equal)"),
+    "retry_after_cap": _text_option(
+        "--retry-after-cap", _RETRY_PANEL, "Maximum Retry-After delay to honour (default: 1d)", "TIME"
+    ),
     "count_throttled": _option(
         bool,
         "--count-throttled/--no-count-throttled",
-        _RETRY,
+        _RETRY_PANEL,
         "Count responses of 429, or 503 with Retry-After, against --max-attempts (default: off)",
     ),
     "on_unknown": _option(
         OnUnknown,
         "--unknown",
-        _RETRY,
+        _RETRY_PANEL,
         "Action after an attempt that may have taken effect, such as a timeout (default: retry)",
     ),
-    "confirm": _one(
+    "confirm": _text_option(
         "--confirm",
-        _RETRY,
+        _RETRY_PANEL,
         "Name of the @app.confirm function that checks whether an attempt took effect, for --unknown confirm",
         "NAME",
     ),
-    "url": _one("--url", _CONNECTION, "URL that receives the webhooks", "URL"),
+    "url": _text_option("--url", _CONNECTION_PANEL, "URL that receives the webhooks", "URL"),
     "allow_http": _option(
         bool,
         "--allow-http/--no-allow-http",
-        _CONNECTION,
+        _CONNECTION_PANEL,
         "Allow a plain HTTP URL; also requires the allow_http setting (default: off)",
     ),
-    "dns": _one("--dns-timeout", _CONNECTION, "DNS lookup timeout (default: 5s)", "TIME"),
-    "connect": _one("--connect-timeout", _CONNECTION, "TCP connection timeout (default: 5s)", "TIME"),
-    "tls": _one("--tls-timeout", _CONNECTION, "TLS handshake timeout (default: 5s)", "TIME"),
-    "first_byte": _one(
-        "--first-byte-timeout", _CONNECTION, "Timeout for the first response byte (default: 15s)", "TIME"
+    "dns": _text_option("--dns-timeout", _CONNECTION_PANEL, "DNS lookup timeout (default: 5s)", "TIME"),
+    "connect": _text_option("--connect-timeout", _CONNECTION_PANEL, "TCP connection timeout (default: 5s)", "TIME"),
+    "tls": _text_option("--tls-timeout", _CONNECTION_PANEL, "TLS handshake timeout (default: 5s)", "TIME"),
+    "first_byte": _text_option(
+        "--first-byte-timeout", _CONNECTION_PANEL, "Timeout for the first response byte (default: 15s)", "TIME"
     ),
-    "total": _one("--total-timeout", _CONNECTION, "Timeout for the whole request (default: 30s)", "TIME"),
-    "ca_file": _one("--ca-file", _CONNECTION, "Absolute path of a PEM CA bundle (default: the system's)", "PATH"),
-    "client_cert_file": _one(
-        "--client-cert-file", _CONNECTION, "Absolute path of the PEM client certificate for mutual TLS", "PATH"
+    "total": _text_option("--total-timeout", _CONNECTION_PANEL, "Timeout for the whole request (default: 30s)", "TIME"),
+    "ca_file": _text_option(
+        "--ca-file", _CONNECTION_PANEL, "Absolute path of a PEM CA bundle (default: the system's)", "PATH"
     ),
-    "client_key_file": _one(
-        "--client-key-file", _CONNECTION, "Absolute path of the client certificate's private key", "PATH"
+    "client_cert_file": _text_option(
+        "--client-cert-file", _CONNECTION_PANEL, "Absolute path of the PEM client certificate for mutual TLS", "PATH"
     ),
-    "proxy": _one("--proxy", _CONNECTION, "HTTP CONNECT proxy to send requests through", "HOST:PORT"),
-    "proxy_authorization": _one(
-        "--proxy-authorization", _CONNECTION, "Reference to the proxy's credentials: env:NAME or file:/path", "REF"
+    "client_key_file": _text_option(
+        "--client-key-file", _CONNECTION_PANEL, "Absolute path of the client certificate's private key", "PATH"
     ),
-    "credential_scope": _one(
+    "proxy": _text_option("--proxy", _CONNECTION_PANEL, "HTTP CONNECT proxy to send requests through", "HOST:PORT"),
+    "proxy_authorization": _text_option(
+        "--proxy-authorization",
+        _CONNECTION_PANEL,
+        "Reference to the proxy's credentials: env:NAME or file:/path",
+        "REF",
+    ),
+    "credential_scope": _text_option(
         "--credential-scope",
-        _CONNECTION,
+        _CONNECTION_PANEL,
         "Name shared by destinations that use one account at the receiver; a 429 from one throttles them all",
         "NAME",
     ),
-    "acknowledge": _one(
-        "--acknowledge", _RESPONSE, "HTTP statuses that count as delivered, such as 200-204 (default: 2xx)", "STATUSES"
+    "acknowledge": _text_option(
+        "--acknowledge",
+        _RESPONSE_PANEL,
+        "HTTP statuses that count as delivered, such as 200-204 (default: 2xx)",
+        "STATUSES",
     ),
     "duplicate_status": _option(
         int,
         "--duplicate-status",
-        _RESPONSE,
+        _RESPONSE_PANEL,
         "HTTP status with which the receiver reports a duplicate; counts as delivered",
         "STATUS",
     ),
-    "duplicate_header": _one(
+    "duplicate_header": _text_option(
         "--duplicate-header",
-        _RESPONSE,
+        _RESPONSE_PANEL,
         "Response header that reports a duplicate when true (default: webhook-duplicate)",
         "NAME",
     ),
-    "overrides": _many(
-        "--override", _RESPONSE, "Outcome to assign to an HTTP status, such as 404=retryable", "STATUS=OUTCOME"
+    "overrides": _repeatable_option(
+        "--override", _RESPONSE_PANEL, "Outcome to assign to an HTTP status, such as 404=retryable", "STATUS=OUTCOME"
     ),
-    "certificate": _one(
+    "certificate": _text_option(
         "--certificate",
-        _RESPONSE,
+        _RESPONSE_PANEL,
         "Outcome of a TLS certificate error: permanent or retryable (default: permanent)",
         "OUTCOME",
     ),
     "excerpt": _option(
         int,
         "--excerpt",
-        _RESPONSE,
+        _RESPONSE_PANEL,
         "Characters of an error response to store after redaction, up to 1000 (default: 0)",
         "N",
     ),
     "max_response_body": _option(
-        int, "--max-response-body", _RESPONSE, "Maximum bytes of a response body to read (default: 65536)", "BYTES"
+        int,
+        "--max-response-body",
+        _RESPONSE_PANEL,
+        "Maximum bytes of a response body to read (default: 65536)",
+        "BYTES",
     ),
 }
 ADD: Final = {name: option for name, option in OPTIONS.items() if name != "url"}
 
-_POLICY: Final = (
+_POLICY_FIELDS: Final = (
     "max_age",
     "base",
     "cap",
@@ -166,13 +190,13 @@ _POLICY: Final = (
     "on_unknown",
     "count_throttled",
 )
-POLICY: Final = {name: OPTIONS[name] for name in _POLICY}
+POLICY: Final = {name: OPTIONS[name] for name in _POLICY_FIELDS}
 _TIMEOUTS: Final = ("dns", "connect", "tls", "first_byte", "total")
 _READERS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "event_types": tuple,
-    "headers": lambda items: tuple(map(_header, items)),
+    "headers": lambda items: tuple(map(_parse_header, items)),
     "secrets": lambda items: tuple(map(SigningSecret, items)),
-    "overrides": lambda items: tuple(map(_override, items)),
+    "overrides": lambda items: tuple(map(_parse_override, items)),
 }
 
 
@@ -180,11 +204,11 @@ def described(
     base: DestinationSettings, options: Mapping[str, Any], clear: list[str] | None = None
 ) -> DestinationSettings:
     """Return ``base`` with the settings in ``clear`` reset to their defaults and the given options applied."""
-    given = {name: value for name, value in options.items() if value not in (None, []) and name != "generate_secret"}
-    changes: dict[str, Any] = _cleared(clear or [])
-    policy: dict[str, Any] = {name: given.pop(name) for name in _POLICY if name in given}
-    timeouts = {name: read_seconds(given.pop(name), f"{name}_timeout") for name in _TIMEOUTS if name in given}
-    for name, value in given.items():
+    values = {name: value for name, value in options.items() if value not in (None, []) and name != "generate_secret"}
+    changes: dict[str, Any] = _default_values(clear or [])
+    policy: dict[str, Any] = {name: values.pop(name) for name in _POLICY_FIELDS if name in values}
+    timeouts = {name: read_seconds(values.pop(name), f"{name}_timeout") for name in _TIMEOUTS if name in values}
+    for name, value in values.items():
         changes[name] = _READERS[name](value) if name in _READERS else value
     if policy:
         changes["policy"] = with_options(changes.get("policy", base.policy), policy)
@@ -195,29 +219,29 @@ def described(
 
 def with_options(base: Policy, options: Mapping[str, Any]) -> Policy:
     """Return ``base`` with the given :data:`POLICY` options applied."""
-    given = {name: value for name, value in options.items() if value is not None}
+    overrides = {name: value for name, value in options.items() if value is not None}
     try:
-        return replace(base, **given)
+        return replace(base, **overrides)
     except ConfigError as exc:
         raise InvalidInput(exc.message, param=exc.param, hint=exc.hint) from None
 
 
-def _cleared(names: list[str]) -> dict[str, Any]:
-    fresh = DestinationSettings("https://example.com/")
-    known = [f.name for f in fields(DestinationSettings) if f.name != "url"]
+def _default_values(names: list[str]) -> dict[str, Any]:
+    defaults = DestinationSettings("https://example.com/")
+    valid_names = [field.name for field in fields(DestinationSettings) if field.name != "url"]
     changes = {}
     for name in names:
-        plain = {"header": "headers", "secret": "secrets", "override": "overrides", "event_type": "event_types"}
-        chosen = plain.get(name.replace("-", "_"), name.replace("-", "_"))
-        if chosen not in known:
+        aliases = {"header": "headers", "secret": "secrets", "override": "overrides", "event_type": "event_types"}
+        setting = aliases.get(name.replace("-", "_"), name.replace("-", "_"))
+        if setting not in valid_names:
             raise InvalidInput(
-                f"cannot clear unknown setting {name!r}", param="clear", hint=f"one of: {', '.join(known)}"
+                f"cannot clear unknown setting {name!r}", param="clear", hint=f"one of: {', '.join(valid_names)}"
             )
-        changes[chosen] = getattr(fresh, chosen)
+        changes[setting] = getattr(defaults, setting)
     return changes
 
 
-def _header(text: str) -> tuple[str, str]:
+def _parse_header(text: str) -> tuple[str, str]:
     """Parse ``Name: value``. The error omits the text, which may contain a credential."""
     name, colon, value = text.partition(":")
     if not colon:
@@ -226,7 +250,7 @@ def _header(text: str) -> tuple[str, str]:
     return name, value.lstrip(" ")
 
 
-def _override(text: str) -> tuple[str, str]:
+def _parse_override(text: str) -> tuple[str, str]:
     status, equals, outcome = text.partition("=")
     if not equals:
         raise InvalidInput(

@@ -88,8 +88,8 @@ def when(us: int, now: int) -> str:
 
 def counted(count: Count, noun: str) -> str:
     """Format a possibly capped count with its noun: ``100,000+ deliveries``."""
-    many = plural(2, noun).partition(" ")[2]
-    return plural(1, noun) if count == Count(1) else f"{count} {many}"
+    plural_noun = plural(2, noun).partition(" ")[2]
+    return plural(1, noun) if count == Count(1) else f"{count} {plural_noun}"
 
 
 class TextFormatter(logging.Formatter):
@@ -113,7 +113,7 @@ class Output:
         self.mode = mode
         self.verbosity = verbosity
         self.no_input = no_input
-        self._json: JsonFormatter | None = None
+        self._json_formatter: JsonFormatter | None = None
         self.out = Console(file=sys.stdout, highlight=False, emoji=False, markup=False)
         self.err = Console(file=sys.stderr, highlight=False, emoji=False, markup=False)
 
@@ -141,42 +141,42 @@ class Output:
                 self._write(json.dumps(item, allow_nan=False) + "\n")
             return
         self._write('{"items": [')
-        first = True
+        is_first = True
         for item in items:
-            self._write(("\n  " if first else ",\n  ") + json.dumps(item, allow_nan=False))
-            first = False
-        rest = "".join(f", {json.dumps(key)}: {json.dumps(value)}" for key, value in (after or {}).items())
-        self._write(("" if first else "\n") + f"]{rest}}}\n")
+            self._write(("\n  " if is_first else ",\n  ") + json.dumps(item, allow_nan=False))
+            is_first = False
+        trailer = "".join(f", {json.dumps(key)}: {json.dumps(value)}" for key, value in (after or {}).items())
+        self._write(("" if is_first else "\n") + f"]{trailer}}}\n")
 
     def table(self, head: Sequence[str], rows: Iterable[Sequence[Cell]], *, right: Sequence[str] = ()) -> None:
         """Print a table. Piped output has one line per row, without truncation or colour."""
         if not self.out.is_terminal:
-            self._plain([list(head), *([_flat(cell) for cell in row] for row in rows)])
+            self._write_plain_table([list(head), *([_flatten_cell(cell) for cell in row] for row in rows)])
             return
-        shown = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
+        rich_table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
         for name in head:
             heading = TERMINAL_HEADINGS.get(name, name)
-            shown.add_column(heading, justify="right" if name in right else "left", overflow="fold")
+            rich_table.add_column(heading, justify="right" if name in right else "left", overflow="fold")
         for row in rows:
-            shown.add_row(*(cell if isinstance(cell, Text) else Text(safe(cell)) for cell in row))
-        self.out.print(shown)
+            rich_table.add_row(*(cell if isinstance(cell, Text) else Text(safe(cell)) for cell in row))
+        self.out.print(rich_table)
 
     def facts(self, pairs: Iterable[tuple[str, Cell]]) -> None:
         """Print label and value pairs in two columns."""
         if not self.out.is_terminal:
-            self._plain([[name, _flat(value)] for name, value in pairs])
+            self._write_plain_table([[name, _flatten_cell(value)] for name, value in pairs])
             return
-        shown = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), show_header=False)
-        shown.add_column(style="bold", no_wrap=True)
-        shown.add_column(overflow="fold")
+        rich_table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), show_header=False)
+        rich_table.add_column(style="bold", no_wrap=True)
+        rich_table.add_column(overflow="fold")
         for name, value in pairs:
-            shown.add_row(name, value if isinstance(value, Text) else Text(safe(value)))
-        self.out.print(shown)
+            rich_table.add_row(name, value if isinstance(value, Text) else Text(safe(value)))
+        self.out.print(rich_table)
 
     def line(self, text: Cell, style: str = "") -> None:
         """Print one line of human-readable data."""
         if not self.out.is_terminal:
-            self._write(_flat(text) + "\n")
+            self._write(_flatten_cell(text) + "\n")
             return
         self.out.print(text if isinstance(text, Text) else Text(safe(text), style=style), soft_wrap=False)
 
@@ -192,7 +192,7 @@ class Output:
         text = safe(shown if shown is not None else word)
         return Text(f"{icon} {text}" if self.out.is_terminal else text, style=style)
 
-    def _plain(self, rows: list[list[str]]) -> None:
+    def _write_plain_table(self, rows: list[list[str]]) -> None:
         widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]))] if rows else []
         for row in rows:
             cells = (cell.ljust(width) for cell, width in zip(row, widths, strict=True))
@@ -213,13 +213,13 @@ class Output:
 
     def tell(self, text: str) -> None:
         """Print a message to stderr in every mode."""
-        if self._logged(logging.INFO, text):
+        if self._log_as_json(logging.INFO, text):
             return
         self.err.print(Text(safe(text)), soft_wrap=not self.err.is_terminal)
 
     def warn(self, text: str) -> None:
         """Print a warning to stderr, except with JSON output, which reserves stderr for one error document."""
-        if self.is_table and not self._logged(logging.WARNING, text):
+        if self.is_table and not self._log_as_json(logging.WARNING, text):
             self.err.print(
                 Text("warning: ", style="bold yellow").append(safe(text), style="not bold"),
                 soft_wrap=not self.err.is_terminal,
@@ -234,7 +234,7 @@ class Output:
         if not self.is_table:
             sys.stderr.write(json.dumps({"error": dict(shown)}) + "\n")
             return
-        if self._logged(logging.ERROR, "; ".join(filter(None, (shown["message"], shown.get("hint"))))):
+        if self._log_as_json(logging.ERROR, "; ".join(filter(None, (shown["message"], shown.get("hint"))))):
             return
         self.err.print(
             Text("error: ", style="bold red").append(safe(shown["message"]), style="not bold"),
@@ -278,27 +278,27 @@ class Output:
 
     def log_handler(self) -> logging.Handler:
         """Create a handler that writes to stderr in the current log format."""
-        return self._handler("%(asctime)s.%(msecs)03dZ %(levelname)s %(name)s: %(message)s", "%Y-%m-%dT%H:%M:%S")
+        return self._make_handler("%(asctime)s.%(msecs)03dZ %(levelname)s %(name)s: %(message)s", "%Y-%m-%dT%H:%M:%S")
 
     def log_as(self, form: str) -> None:
         """Set the format of logs and other stderr messages: ``text``, or ``json`` for one object per line."""
         if form == "json":
-            self._json = JsonFormatter()
+            self._json_formatter = JsonFormatter()
             self.set_up_logging()
 
-    def _handler(self, form: str, times: str) -> logging.Handler:
+    def _make_handler(self, log_format: str, date_format: str) -> logging.Handler:
         handler = logging.StreamHandler(sys.stderr)
-        formatter = TextFormatter(form, times)
+        formatter = TextFormatter(log_format, date_format)
         formatter.converter = time.gmtime
-        handler.setFormatter(self._json or formatter)
+        handler.setFormatter(self._json_formatter or formatter)
         return handler
 
-    def _logged(self, level: int, text: str) -> bool:
+    def _log_as_json(self, level: int, text: str) -> bool:
         """Write the message as a JSON log record if that format is enabled, and return whether it is."""
-        if self._json is not None:
+        if self._json_formatter is not None:
             record = logging.LogRecord("redrive.cli", level, "", 0, text, None, None)
-            sys.stderr.write(self._json.format(record) + "\n")
-        return self._json is not None
+            sys.stderr.write(self._json_formatter.format(record) + "\n")
+        return self._json_formatter is not None
 
     @contextlib.contextmanager
     def attempts_told(self) -> Iterator[None]:
@@ -307,7 +307,7 @@ class Output:
             yield
             return
         log = logging.getLogger("redrive.worker.attempts")
-        handler = self._handler("%(asctime)sZ %(message)s", "%H:%M:%S")
+        handler = self._make_handler("%(asctime)sZ %(message)s", "%H:%M:%S")
         level, propagate = log.level, log.propagate
         log.addHandler(handler)
         log.setLevel(logging.INFO)
@@ -327,20 +327,20 @@ class ProgressReporter:
 
     def __init__(self, output: Output, what: str) -> None:
         self._output = output
-        self._what = what
+        self._label = what
         self._shown_at = time.monotonic()
         self._bar: Any = None
         self._task: Any = None
 
     def __enter__(self) -> ProgressReporter:
-        shown = self._output.is_table and self._output.verbosity >= 0
-        if shown and self._output.err.is_terminal:
+        is_visible = self._output.is_table and self._output.verbosity >= 0
+        if is_visible and self._output.err.is_terminal:
             from rich.progress import BarColumn, MofNCompleteColumn, TextColumn, TimeRemainingColumn
             from rich.progress import Progress as Bar
 
             columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
             self._bar = Bar(*columns, console=self._output.err, transient=True)
-            self._task = self._bar.add_task(self._what, total=None)
+            self._task = self._bar.add_task(self._label, total=None)
             self._bar.start()
         return self
 
@@ -353,10 +353,10 @@ class ProgressReporter:
             self._bar.update(self._task, completed=done, total=total or None)
         elif time.monotonic() - self._shown_at >= self.EVERY_S:
             self._shown_at = time.monotonic()
-            self._output.note(f"{self._what}: {done:,}" + (f" of {total:,}" if total else ""))
+            self._output.note(f"{self._label}: {done:,}" + (f" of {total:,}" if total else ""))
 
 
-def _flat(cell: Cell) -> str:
+def _flatten_cell(cell: Cell) -> str:
     """Convert a cell to one escaped line."""
     text = cell.plain if isinstance(cell, Text) else str(cell)
     return safe(text.replace("\n", " ")) if "\n" in text else safe(text)

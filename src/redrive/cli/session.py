@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from redrive.operations.history import History
     from redrive.operations.operator_api import Operations
 
-_ADDRESSES: Final = ("allowed_private", "allowed_ports", "allow_http")
+_ADDRESS_SETTINGS: Final = ("allowed_private", "allowed_ports", "allow_http")
 
 
 class CliSession:
@@ -78,9 +78,11 @@ class CliSession:
     def refuse_other_tenants(self, action: str, tenants: Callable[[], Iterable[str]]) -> None:
         """Raise :class:`Conflict` if a ledger-wide action would affect tenants besides the selected one."""
         selected = self.selected_tenant
-        if selected is not None and (other := next((name for name in tenants() if name not in ("", selected)), None)):
+        if selected is not None and (
+            other_tenant := next((name for name in tenants() if name not in ("", selected)), None)
+        ):
             raise Conflict(
-                f"{action} covers all tenants, including {other!r}, but {self.settings.origin('tenant')} selects "
+                f"{action} covers all tenants, including {other_tenant!r}, but {self.settings.origin('tenant')} selects "
                 f"tenant {selected!r}",
                 param="tenant",
                 hint="nothing was changed; to proceed, pass --all-tenants",
@@ -106,8 +108,8 @@ class CliSession:
             raise ConfigError("this command needs direct database access", param="ledger", hint=hint)
         from redrive.app import Redrive
 
-        needed = handlers or not all(map(settings.is_set, ("ledger", "environment", *_ADDRESSES)))
-        if settings.app is not None and needed:
+        needs_app = handlers or not all(map(settings.is_set, ("ledger", "environment", *_ADDRESS_SETTINGS)))
+        if settings.app is not None and needs_app:
             app = self.load_app(settings.app)
             settings = self._settings = _reconcile(settings, app)
             app.worker_settings = settings.worker(app.worker_settings)
@@ -210,34 +212,36 @@ class CliSession:
         if not self.out.is_table:
             warnings.simplefilter("ignore", UnitWarning)  # JSON output reserves stderr for one error document
         module_name, _, attribute = name.partition(":")
-        here = str(Path.cwd())
-        if here not in sys.path:
-            sys.path.insert(0, here)
-        where = f"app {name} (from {self.settings.origin('app')})"
+        cwd = str(Path.cwd())
+        if cwd not in sys.path:
+            sys.path.insert(0, cwd)
+        app_label = f"app {name} (from {self.settings.origin('app')})"
         hint = "check --app, or set the ledger, environment and address settings to run without the application"
         try:
-            found: Any = importlib.import_module(module_name)
+            target: Any = importlib.import_module(module_name)
         except ModuleNotFoundError as exc:
             if exc.name is None or not f"{module_name}.".startswith(f"{exc.name}."):
-                raise ConfigError(f"{where}: importing it needs the module {exc.name!r}", param="app") from exc
-            raise ConfigError(f"{where}: there is no module {module_name!r} in {here}", param="app", hint=hint) from exc
-        except (Exception, SystemExit) as exc:
-            place = traceback.extract_tb(exc.__traceback__)[-1]
-            at = f"{Path(place.filename).name}:{place.lineno}"
-            if isinstance(exc, SyntaxError) and exc.filename:
-                at = f"{Path(exc.filename).name}:{exc.lineno}"
+                raise ConfigError(f"{app_label}: importing it needs the module {exc.name!r}", param="app") from exc
             raise ConfigError(
-                f"{where}: importing it raised {type(exc).__name__} at {at}",
+                f"{app_label}: there is no module {module_name!r} in {cwd}", param="app", hint=hint
+            ) from exc
+        except (Exception, SystemExit) as exc:
+            frame = traceback.extract_tb(exc.__traceback__)[-1]
+            location = f"{Path(frame.filename).name}:{frame.lineno}"
+            if isinstance(exc, SyntaxError) and exc.filename:
+                location = f"{Path(exc.filename).name}:{exc.lineno}"
+            raise ConfigError(
+                f"{app_label}: importing it raised {type(exc).__name__} at {location}",
                 param="app",
                 hint="run with -v for the traceback",
             ) from exc
         for part in attribute.split("."):
-            if not hasattr(found, part):
-                raise ConfigError(f"{where}: {module_name} has no attribute {attribute!r}", param="app")
-            found = getattr(found, part)
-        if not isinstance(found, Redrive):
-            raise ConfigError(f"{where}: it is a {type(found).__name__}, not a Redrive", param="app")
-        return found
+            if not hasattr(target, part):
+                raise ConfigError(f"{app_label}: {module_name} has no attribute {attribute!r}", param="app")
+            target = getattr(target, part)
+        if not isinstance(target, Redrive):
+            raise ConfigError(f"{app_label}: it is a {type(target).__name__}, not a Redrive", param="app")
+        return target
 
 
 def _reconcile(settings: Settings, app: Redrive) -> Settings:
@@ -246,17 +250,17 @@ def _reconcile(settings: Settings, app: Redrive) -> Settings:
 
     name = f"app {settings.app}"
     opening.check_url(app.url)
-    for setting, own, same, shown in (
+    for setting, app_value, is_same, display in (
         ("ledger", app.url, opening.same, opening.where),
         ("environment", app.environment, str.__eq__, str),
     ):
         configured = getattr(settings, setting)
-        if settings.is_set(setting) and not same(configured, own):
+        if settings.is_set(setting) and not is_same(configured, app_value):
             raise ConfigError(
-                f"{settings.origin(setting)} sets {setting} {shown(configured)}, but {name} uses {shown(own)}",
+                f"{settings.origin(setting)} sets {setting} {display(configured)}, but {name} uses {display(app_value)}",
                 param=setting,
                 hint=f"pass the same {setting} to Redrive(), or set REDRIVE_{setting.upper()}, which both read",
             )
         if not settings.is_set(setting):
-            settings = settings.with_value(setting, own, name)
+            settings = settings.with_value(setting, app_value, name)
     return settings

@@ -22,7 +22,7 @@ from redrive.runtime.runner import run
 from redrive.runtime.supervisor import stop_with_parent
 from redrive.worker.settings import WorkerSettings
 
-_SCRIPT: Final = "__redrive_main__"
+_SCRIPT_MODULE: Final = "__redrive_main__"
 """Module name for the parent's script. It must not be ``__main__`` or collide with a real module."""
 
 
@@ -31,14 +31,14 @@ def main(fd: int) -> int:
 
     The code is 2 if the child cannot run the parent's application.
     """
-    hello = _hello(fd)
+    hello = _read_hello(fd)
     if hello is None:
         return 0
     settings = WorkerSettings(**{**hello["worker"], "breaker": BreakerRules(**hello["worker"]["breaker"])})
     stop_with_parent(fd, lambda: settings.drain_s)
     be_a_child(json.dumps(hello).encode() + b"\n")
     try:
-        app = _application(hello)
+        app = _load_application(hello)
         app.worker_settings = settings
         run(app, burst=True, linger=hello["idle_s"], solo=fd, owned=True, supervised=True)
     except (RedriveError, ImportError) as exc:
@@ -48,25 +48,25 @@ def main(fd: int) -> int:
     return 0
 
 
-def _hello(fd: int) -> dict[str, Any] | None:
+def _read_hello(fd: int) -> dict[str, Any] | None:
     """Read the parent's startup message, one line of JSON. Return None if the parent has exited."""
     received = b""
     while not received.endswith(b"\n"):
-        if not (more := os.read(fd, 65536)):
+        if not (chunk := os.read(fd, 65536)):
             return None
-        received += more
+        received += chunk
     hello: dict[str, Any] = json.loads(received)
     return hello
 
 
-def _application(hello: dict[str, Any]) -> Any:
+def _load_application(hello: dict[str, Any]) -> Any:
     """Load the parent's application with the parent's ledger. Raise :class:`ConfigError` if a handler is missing."""
     from redrive.app import Redrive
 
     sys.path[:] = hello["path"]
-    app: Any = _imported(hello["module"], hello["file"])
+    app: Any = _import_once(hello["module"], hello["file"])
     for module, file in hello["homes"]:
-        _imported(module, file)
+        _import_once(module, file)
     for part in hello["name"].split("."):
         app = getattr(app, part, None)
     where = f"{hello['module'] or hello['file']}:{hello['name']}"
@@ -84,19 +84,19 @@ def _application(hello: dict[str, Any]) -> Any:
     return app
 
 
-def _imported(module: str | None, file: str | None) -> ModuleType | None:
+def _import_once(module: str | None, file: str | None) -> ModuleType | None:
     """Import a module by name, or the parent's script by path, at most once."""
     if module is not None:
         return importlib.import_module(module)
-    if file is None or _SCRIPT in sys.modules:
-        return sys.modules.get(_SCRIPT)
-    spec = importlib.util.spec_from_file_location(_SCRIPT, file)
+    if file is None or _SCRIPT_MODULE in sys.modules:
+        return sys.modules.get(_SCRIPT_MODULE)
+    spec = importlib.util.spec_from_file_location(_SCRIPT_MODULE, file)
     if spec is None or spec.loader is None:
         raise ConfigError(f"{file} cannot be imported", param="solo_app")
-    made = importlib.util.module_from_spec(spec)
-    sys.modules[_SCRIPT] = made
-    spec.loader.exec_module(made)
-    return made
+    script_module = importlib.util.module_from_spec(spec)
+    sys.modules[_SCRIPT_MODULE] = script_module
+    spec.loader.exec_module(script_module)
+    return script_module
 
 
 if __name__ == "__main__":

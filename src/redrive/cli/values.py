@@ -15,11 +15,11 @@ from redrive.domain.text import as_utf8
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, PayloadTooLarge
 
-_JSON: Final = re.compile(
+_JSON_START: Final = re.compile(
     rb"""\s*(?:[\[{"0-9]|[+-]\s*(?:[0-9]|Inf)|(?:true|false|null|none|undefined|nan|infinity)\s*\Z)""", re.IGNORECASE
 )
 
-_SMALLER: Final = "raise max_payload, or send a reference to the data"
+_TOO_LARGE_HINT: Final = "raise max_payload, or send a reference to the data"
 
 
 def read_file(name: str, param: str, limit: int | None = None) -> bytes:
@@ -37,11 +37,11 @@ def read_file(name: str, param: str, limit: int | None = None) -> bytes:
             raise OSError(errno.EBADF, "it is closed")
         return sys.stdin.buffer.read(size)
     except OSError as exc:
-        called = "stdin" if name == "-" else Path(name)
-        raise InvalidInput(f"{called} cannot be read: {exc.strerror or exc}", param=param) from None
+        display_name = "stdin" if name == "-" else Path(name)
+        raise InvalidInput(f"{display_name} cannot be read: {exc.strerror or exc}", param=param) from None
 
 
-def read_payload(text: str, limit: int, param: str = "payload", hint: str | None = _SMALLER) -> bytes:
+def read_payload(text: str, limit: int, param: str = "payload", hint: str | None = _TOO_LARGE_HINT) -> bytes:
     """Return the unmodified bytes of a payload argument: ``-`` for stdin, ``@PATH`` for a file, or literal text.
 
     Raises :class:`PayloadTooLarge` with ``hint`` as soon as the input exceeds ``limit`` bytes.
@@ -74,7 +74,7 @@ def read_event(text: str, limit: int, content_type: str) -> bytes:
 
 def looks_like_json(body: bytes) -> bool:
     """Guess whether an invalid body was meant as JSON: it is blank, starts like JSON or is a literal such as NaN."""
-    return not body.strip() or _JSON.match(body) is not None
+    return not body.strip() or _JSON_START.match(body) is not None
 
 
 def read_seconds(text: str, param: str) -> float:
@@ -84,22 +84,22 @@ def read_seconds(text: str, param: str) -> float:
 
 def complete_destination(incomplete: str) -> list[str]:
     """Complete a destination name. Returns an empty list if the configured ledger cannot be read."""
-    return [name for name in _names("destinations") if name.startswith(incomplete)]
+    return [name for name in _completion_names("destinations") if name.startswith(incomplete)]
 
 
 def complete_handler(incomplete: str) -> list[str]:
     """Complete a handler name from the configured application."""
-    return [name for name in _names("handlers") if name.startswith(incomplete)]
+    return [name for name in _completion_names("handlers") if name.startswith(incomplete)]
 
 
-def _names(what: str) -> list[str]:
+def _completion_names(kind: str) -> list[str]:
     from redrive.cli.session import CliSession
 
     session = CliSession({})
     try:
-        if what == "handlers":
+        if kind == "handlers":
             return sorted(session.app(handlers=True).job_handlers)
-        return sorted({found.name for found in session.backend().destinations.list()})
+        return sorted({destination.name for destination in session.backend().destinations.list()})
     except Exception:
         return []  # Shell completion cannot display errors.
     finally:

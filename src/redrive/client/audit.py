@@ -21,18 +21,18 @@ class RemoteAudit(RemoteService):
         self, filters: AuditFilter | None = None, *, after: str | None = None, limit: int = 50, actor: str = ""
     ) -> Page[AuditChange]:
         """Return a page of audit entries, newest first. Pass ``Page.next`` as ``after`` for the next page."""
-        chosen = filters or AuditFilter()
-        words = {name: getattr(chosen, name) for name in ("actor", "action", "target", "text", "source")}
+        audit_filter = filters or AuditFilter()
+        text_filters = {name: getattr(audit_filter, name) for name in ("actor", "action", "target", "text", "source")}
         page = self._http.acting_as(actor).get(
-            "/audit", after=after, limit=limit, **words, **times(chosen.since, chosen.until)
+            "/audit", after=after, limit=limit, **text_filters, **times(audit_filter.since, audit_filter.until)
         )
-        return Page([_change(one) for one in page["items"]], page["next"])
+        return Page([_decode_change(item) for item in page["items"]], page["next"])
 
 
-def _change(shown: dict[str, Any]) -> AuditChange:
-    values = {name: _stored(shown[name]) for name in ("before", "after")}
-    return AuditChange(record(AuditEntry, {**shown, **values}), shown["did"], shown["change"])
+def _decode_change(document: dict[str, Any]) -> AuditChange:
+    values = {name: _to_stored_text(document[name]) for name in ("before", "after")}
+    return AuditChange(record(AuditEntry, {**document, **values}), document["did"], document["change"])
 
 
-def _stored(value: Any) -> str | None:
+def _to_stored_text(value: Any) -> str | None:
     return value if value is None or isinstance(value, str) else json.dumps(value)

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from redrive.doctor.diagnosis import Diagnosis
     from redrive.webhooks.publish import Event
 
-_TIMES: Final = ("max_age", "base", "cap", "floor", "retry_after_cap")
+_POLICY_DURATIONS: Final = ("max_age", "base", "cap", "floor", "retry_after_cap")
 
 
 class Client:
@@ -99,8 +99,8 @@ class Client:
 
     def publish_many(self, events: Iterable[Event]) -> list[Publication]:
         """Publish up to 500 events atomically. After a validation error or conflict, none is published."""
-        made = self._http.post("/events", {"events": [_event(one) for one in events]}, repeat=True)
-        return [Publication(one["event"], one["created"], tuple(one["deliveries"])) for one in made["items"]]
+        response = self._http.post("/events", {"events": [_encode_event(event) for event in events]}, repeat=True)
+        return [Publication(item["event"], item["created"], tuple(item["deliveries"])) for item in response["items"]]
 
     def enqueue(
         self,
@@ -161,9 +161,12 @@ class Client:
 
     def enqueue_many(self, specs: Iterable[JobSpec], *, allow_unknown: bool = False) -> list[Job]:
         """Enqueue up to 500 jobs atomically. For ``allow_unknown``, see :meth:`enqueue`."""
-        body = {"jobs": [_job(one) for one in specs], "allow_unknown": allow_unknown}
-        made = self._http.post("/jobs", body, repeat=True)
-        return [Job(one["delivery"], one["created"], one.get("state"), one.get("replaced")) for one in made["items"]]
+        body = {"jobs": [_encode_job(spec) for spec in specs], "allow_unknown": allow_unknown}
+        response = self._http.post("/jobs", body, repeat=True)
+        return [
+            Job(item["delivery"], item["created"], item.get("state"), item.get("replaced"))
+            for item in response["items"]
+        ]
 
     # Operator interfaces
 
@@ -269,40 +272,52 @@ class RemoteClock:
         return time.time_ns() // 1000
 
 
-def _event(one: Event) -> dict[str, Any]:
-    carried: dict[str, Any] = {"payload": one.payload}
-    if isinstance(one.payload, str | bytes | bytearray | memoryview):
-        body = one.payload.encode() if isinstance(one.payload, str) else bytes(one.payload)
-        carried = {"payload_base64": base64.b64encode(body).decode()}
-    rest = {"event_type": one.event_type, "event_id": _key(one.event_id), "content_type": one.content_type}
-    return _without_none({**rest, **_ownership(one), "occurred_at": _instant(one.occurred_at)}) | carried
+def _encode_event(event: Event) -> dict[str, Any]:
+    payload_fields: dict[str, Any] = {"payload": event.payload}
+    if isinstance(event.payload, str | bytes | bytearray | memoryview):
+        body = event.payload.encode() if isinstance(event.payload, str) else bytes(event.payload)
+        payload_fields = {"payload_base64": base64.b64encode(body).decode()}
+    fields = {
+        "event_type": event.event_type,
+        "event_id": _encode_key(event.event_id),
+        "content_type": event.content_type,
+    }
+    return (
+        _without_none({**fields, **_ownership_fields(event), "occurred_at": _encode_time(event.occurred_at)})
+        | payload_fields
+    )
 
 
-def _job(one: JobSpec) -> dict[str, Any]:
+def _encode_job(spec: JobSpec) -> dict[str, Any]:
     policy = None
-    if one.policy is not None:
-        policy = json.loads(one.policy.spec())
-        policy |= {name: f"{policy[name]}us" for name in _TIMES}
-    when = {"at": _instant(one.at), "if_pending": one.if_pending}
+    if spec.policy is not None:
+        policy = json.loads(spec.policy.spec())
+        policy |= {name: f"{policy[name]}us" for name in _POLICY_DURATIONS}
+    timing = {"at": _encode_time(spec.at), "if_pending": spec.if_pending}
     for name in ("delay", "debounce", "max_wait"):
-        if (duration := getattr(one, name)) is not None:
-            when[name] = f"{duration_us(duration, name)}us"
-    rest = {"handler": one.handler, "key": _key(one.key), "destination": one.destination, "priority": one.priority}
-    return _without_none({**rest, **_ownership(one), **when, "policy": policy}) | {"payload": one.payload}
+        if (duration := getattr(spec, name)) is not None:
+            timing[name] = f"{duration_us(duration, name)}us"
+    fields = {
+        "handler": spec.handler,
+        "key": _encode_key(spec.key),
+        "destination": spec.destination,
+        "priority": spec.priority,
+    }
+    return _without_none({**fields, **_ownership_fields(spec), **timing, "policy": policy}) | {"payload": spec.payload}
 
 
-def _without_none(given: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in given.items() if value is not None}
+def _without_none(fields: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in fields.items() if value is not None}
 
 
-def _ownership(one: Event | JobSpec) -> dict[str, Any]:
-    return {"tenant": None if one.tenant == "default" else one.tenant, "scope": one.scope}
+def _ownership_fields(submission: Event | JobSpec) -> dict[str, Any]:
+    return {"tenant": None if submission.tenant == "default" else submission.tenant, "scope": submission.scope}
 
 
-def _key(key: Key | Unique) -> Any:
+def _encode_key(key: Key | Unique) -> Any:
     """Encode a key as JSON. ``UNIQUE`` becomes a random key, which makes the request safe to retry."""
     return write_key(secrets.token_bytes(16) if key is UNIQUE else key)
 
 
-def _instant(at: datetime | None) -> str | None:
+def _encode_time(at: datetime | None) -> str | None:
     return None if at is None else at.isoformat()

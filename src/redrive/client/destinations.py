@@ -36,13 +36,13 @@ class RemoteDestinations(RemoteService):
     def list(self, *, tenant: str | None = None, removed: bool = False, actor: str = "") -> list[Destination]:
         """List the destinations of ``tenant``, or of all tenants. With ``removed``, list only the removed ones."""
         return [
-            _destination(one)
-            for one in self._http.acting_as(actor).pages("/destinations", tenant=tenant, removed=removed or None)
+            _decode_destination(item)
+            for item in self._http.acting_as(actor).pages("/destinations", tenant=tenant, removed=removed or None)
         ]
 
     def get(self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "") -> Destination:
         """Return a destination by name or ``dst_`` ID, or raise :class:`NotFound`."""
-        return _destination(self._http.acting_as(actor).get(_path(name), tenant=_named(tenant)))
+        return _decode_destination(self._http.acting_as(actor).get(_path(name), tenant=_tenant_param(tenant)))
 
     def add(
         self,
@@ -56,7 +56,7 @@ class RemoteDestinations(RemoteService):
         """Register a destination."""
         owner = None if tenant == "default" else tenant
         body = {"name": name, "tenant": owner, "settings": _encode_settings(settings), "reason": reason}
-        return _destination(self._http.acting_as(actor).post("/destinations", body))
+        return _decode_destination(self._http.acting_as(actor).post("/destinations", body))
 
     def update(
         self,
@@ -71,9 +71,9 @@ class RemoteDestinations(RemoteService):
         """Replace a destination's settings. Raises :class:`Conflict` if they differ from ``current``."""
         if isinstance(settings.url, MaskedUrl) and settings.url.destination_id != name:
             check_source(settings.url, self.get(name, tenant=tenant, actor=actor).destination_id)
-        body = {"settings": _encode_settings(settings), "tenant": _named(tenant), "reason": reason}
+        body = {"settings": _encode_settings(settings), "tenant": _tenant_param(tenant), "reason": reason}
         http = self._http.acting_as(actor).if_match(None if current is None else etag_of(current))
-        return _destination(http.post(_path(name), body, method="PATCH"))
+        return _decode_destination(http.post(_path(name), body, method="PATCH"))
 
     def rotate_secret(
         self,
@@ -90,7 +90,7 @@ class RemoteDestinations(RemoteService):
         ``ref`` is an ``env:`` or ``file:`` reference that is resolved on the server.
         """
         body = {"secret": ref, "overlap": f"{overlap_us}us", "reason": reason}
-        return _destination(self._do(name, tenant, actor, "rotate-secret", body))
+        return _decode_destination(self._post_action(name, tenant, actor, "rotate-secret", body))
 
     def disable(
         self,
@@ -102,7 +102,7 @@ class RemoteDestinations(RemoteService):
         progress: Callable[[int], None] | None = None,
     ) -> int:
         """Disable a destination, hold its waiting deliveries, and return the number held."""
-        return int(self._do(name, tenant, actor, "disable", {"reason": reason})["deliveries"])
+        return int(self._post_action(name, tenant, actor, "disable", {"reason": reason})["deliveries"])
 
     def enable(
         self,
@@ -114,7 +114,7 @@ class RemoteDestinations(RemoteService):
         reason: str | None = None,
     ) -> int:
         """Enable a destination and return the number of deliveries that are no longer held."""
-        return int(self._do(name, tenant, actor, "enable", {"reason": reason})["deliveries"])
+        return int(self._post_action(name, tenant, actor, "enable", {"reason": reason})["deliveries"])
 
     def test(
         self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "", reason: str | None = None
@@ -122,19 +122,19 @@ class RemoteDestinations(RemoteService):
         """Have the server send one signed event of type ``redrive.test`` now."""
         from redrive.webhooks.probe import ProbeResult
 
-        shown = self._do(name, tenant, actor, "test", {"reason": reason})
-        status, fault = shown["status"], shown["fault"]
-        seen = (
+        document = self._post_action(name, tenant, actor, "test", {"reason": reason})
+        status, fault = document["status"], document["fault"]
+        observation = (
             Response(status)
             if fault is None
-            else TransportFailure(Phase(shown["phase"]), Fault(fault), shown["sent"], shown["detail"] or "")
+            else TransportFailure(Phase(document["phase"]), Fault(fault), document["sent"], document["detail"] or "")
         )
-        end = Outcome(OutcomeKind(shown["outcome"]), Category(shown["category"]), status=status)
-        return ProbeResult(seen, end, shown["duration_us"])
+        outcome = Outcome(OutcomeKind(document["outcome"]), Category(document["category"]), status=status)
+        return ProbeResult(observation, outcome, document["duration_us"])
 
     def schemas(self, *, actor: str = "") -> dict[str, Any]:
         """Return the payload JSON Schemas, by event type."""
-        return {one["event_type"]: one["schema"] for one in self._http.acting_as(actor).pages("/schemas")}
+        return {item["event_type"]: item["schema"] for item in self._http.acting_as(actor).pages("/schemas")}
 
     def set_schema(
         self,
@@ -150,49 +150,49 @@ class RemoteDestinations(RemoteService):
         if schema is None:
             http.post("/schemas/remove", {"event_type": event_type, "reason": reason})
             return
-        read = json.loads(schema) if isinstance(schema, str | bytes) else schema
-        http.post("/schemas", {"event_type": event_type, "schema": read, "reason": reason})
+        parsed_schema = json.loads(schema) if isinstance(schema, str | bytes) else schema
+        http.post("/schemas", {"event_type": event_type, "schema": parsed_schema, "reason": reason})
 
-    def _do(self, name: str, tenant: str, actor: str, action: str, body: dict[str, Any]) -> Any:
-        return self._http.acting_as(actor).post(f"{_path(name)}/{action}", {**body, "tenant": _named(tenant)})
+    def _post_action(self, name: str, tenant: str, actor: str, action: str, body: dict[str, Any]) -> Any:
+        return self._http.acting_as(actor).post(f"{_path(name)}/{action}", {**body, "tenant": _tenant_param(tenant)})
 
 
 def _path(name: str) -> str:
     return route("/destinations/{destination}", destination=name)
 
 
-def _named(tenant: str) -> str | None:
+def _tenant_param(tenant: str) -> str | None:
     return None if tenant is DEFAULT_TENANT else tenant
 
 
 def _encode_settings(settings: DestinationSettings) -> dict[str, Any]:
     """Convert settings to request format, including those that storage omits when they are unset."""
-    stored = json.loads(settings.to_json())
-    stored["policy"]["count_throttled"] = settings.policy.count_throttled
-    separate = {"url": settings.url, "scope": settings.scope, "event_types": list(settings.event_types)}
-    return {"credential_scope": None, **stored, **separate}
+    stored_fields = json.loads(settings.to_json())
+    stored_fields["policy"]["count_throttled"] = settings.policy.count_throttled
+    column_fields = {"url": settings.url, "scope": settings.scope, "event_types": list(settings.event_types)}
+    return {"credential_scope": None, **stored_fields, **column_fields}
 
 
-def _destination(shown: dict[str, Any]) -> Destination:
-    names = {each.name for each in fields(DestinationSettings)} - {"url", "scope", "event_types"}
+def _decode_destination(document: dict[str, Any]) -> Destination:
+    names = {field.name for field in fields(DestinationSettings)} - {"url", "scope", "event_types"}
     settings = DestinationSettings.from_json(
-        json.dumps({name: value for name, value in shown.items() if name in names}),
-        url=MaskedUrl.of(shown["destination_id"], shown["origin"], shown.get("etag", "")),
-        scope=shown["scope"],
-        event_types=tuple(one for one in shown["event_types"] if one != "*"),
+        json.dumps({name: value for name, value in document.items() if name in names}),
+        url=MaskedUrl.of(document["destination_id"], document["origin"], document.get("etag", "")),
+        scope=document["scope"],
+        event_types=tuple(pattern for pattern in document["event_types"] if pattern != "*"),
     )
     disabled_at, created_at = (
-        None if shown[name] is None else utc_us(datetime.fromisoformat(shown[name]), name)
+        None if document[name] is None else utc_us(datetime.fromisoformat(document[name]), name)
         for name in ("disabled_at", "created_at")
     )
     return Destination(
-        shown["destination_id"],
-        shown["tenant"],
-        shown["name"],
-        shown["enabled"],
+        document["destination_id"],
+        document["tenant"],
+        document["name"],
+        document["enabled"],
         settings,
         disabled_at=disabled_at,
-        disabled_why=shown["disabled_why"],
+        disabled_why=document["disabled_why"],
         created_at=created_at or 0,
-        receiver_duplicates=shown["receiver_duplicates"],
+        receiver_duplicates=document["receiver_duplicates"],
     )

@@ -25,15 +25,15 @@ class RemoteLimits(RemoteService):
 
     def list(self, *, actor: str = "") -> list[GateView]:
         """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed."""
-        return [record(GateView, one) for one in self._http.acting_as(actor).pages("/limits")]
+        return [record(GateView, item) for item in self._http.acting_as(actor).pages("/limits")]
 
     def set(
         self, gate: Gate, *, reason: str | None = None, actor: str = "", seen: Limit | None = None, **changes: Any
     ) -> GateView:
         """Update the given limits of a scope and keep the others. A value of None removes that limit."""
-        given = {name: _plain(value) for name, value in changes.items() if value is not None}
-        without = [name for name, value in changes.items() if value is None]
-        body = {"gate": gate_of(gate), "reason": reason, "without": without, **given}
+        new_limits = {name: _encode_limit(value) for name, value in changes.items() if value is not None}
+        removed_limits = [name for name, value in changes.items() if value is None]
+        body = {"gate": gate_of(gate), "reason": reason, "without": removed_limits, **new_limits}
         return record(GateView, self._http.acting_as(actor).if_match(_etag(seen)).post("/limits", body))
 
     def clear(self, gate: Gate, *, reason: str | None = None, actor: str = "", seen: Limit | None = None) -> None:
@@ -51,7 +51,7 @@ def _etag(limit: Limit | None) -> str | None:
     return None if limit is None else f'"{limit.digest}"'
 
 
-def _plain(value: Any) -> Any:
+def _encode_limit(value: Any) -> Any:
     return value.label if isinstance(value, WhenFull) else str(value) if isinstance(value, Rate) else value
 
 
@@ -67,9 +67,9 @@ class RemoteSchedules(RemoteService):
 
     def timing(self, name: str, *, actor: str = "") -> Timing:
         """Return a schedule's cron expression or interval, or raise :class:`NotFound`."""
-        for one in self.list(actor=actor):
-            if one.name == name:
-                return read_timing(one.timing)
+        for schedule in self.list(actor=actor):
+            if schedule.name == name:
+                return read_timing(schedule.timing)
         raise NotFound(f"there is no schedule {name!r}", param="name")
 
     def next(self, name: str, count: int = 10, *, actor: str = "") -> Sequence[int]:
@@ -81,5 +81,5 @@ class RemoteSchedules(RemoteService):
     ) -> Sequence[OccurrenceView]:
         """List a schedule's due times and their outcomes, newest first."""
         path, after = route("/schedules/{schedule}/runs", schedule=name), None if before is None else iso(before)
-        found = self._http.acting_as(actor).get(path, decision=decision, limit=min(limit, MOST), after=after)
-        return [record(OccurrenceView, one) for one in found["items"]]
+        page = self._http.acting_as(actor).get(path, decision=decision, limit=min(limit, MOST), after=after)
+        return [record(OccurrenceView, item) for item in page["items"]]

@@ -23,7 +23,7 @@ from redrive.errors import ConfigError, LedgerUnavailable, NotFound, RedriveErro
 
 BELOW: Final = "/api/v1"
 _ID_PREFIXES: Final = {"delivery": "dlv", "redrive": "rdr"}
-_TRANSIENT: Final = frozenset({408, 429, 502, 503, 504, *range(520, 525)})
+_TRANSIENT_STATUSES: Final = frozenset({408, 429, 502, 503, 504, *range(520, 525)})
 """Statuses that a proxy returns while the API is restarting or overloaded."""
 _PROXY_HINTS: Final[Mapping[int, str]] = {
     401: "configure the proxy to forward the Authorization header without requiring its own credentials",
@@ -31,7 +31,7 @@ _PROXY_HINTS: Final[Mapping[int, str]] = {
     413: "send a smaller request, or raise the proxy's body size limit (client_max_body_size in nginx)",
     429: "send fewer requests, or raise the proxy's rate limit",
 }
-_BY_STATUS: Final[Mapping[int, type[RedriveError]]] = {
+_ERROR_BY_STATUS: Final[Mapping[int, type[RedriveError]]] = {
     401: errors.Unauthenticated,
     403: errors.Forbidden,
     404: errors.NotFound,
@@ -61,7 +61,7 @@ class Http:
         self._pool = ClientConnectionPool(self.where, timeout_s)
         self._base_path = parts.path.rstrip("/") + BELOW
         self._headers = {"authorization": f"Bearer {token}", "content-type": "application/json"}
-        self._patience_s = patience_s
+        self._retry_timeout_s = patience_s
         self._restriction: dict[str, Any] | None = None
 
     def acting_as(self, actor: str | None) -> Http:
@@ -87,8 +87,8 @@ class Http:
     def get(self, path: str, **query: Any) -> Any:
         """Send a GET request and return the decoded body. Query values of None are omitted."""
         query["restrict"] = self._restriction and json.dumps(self._restriction)
-        given = urlencode([(name, text) for name, value in query.items() for text in _texts(value)])
-        return self._request("GET", quote(path) + (f"?{given}" if given else ""), None, repeat=True)
+        query_string = urlencode([(name, text) for name, value in query.items() for text in _query_values(value)])
+        return self._request("GET", quote(path) + (f"?{query_string}" if query_string else ""), None, repeat=True)
 
     def pages(self, path: str, after: str | None = None, **query: Any) -> Iterator[Any]:
         """Yield every item of a paginated list, optionally starting ``after`` a cursor."""
@@ -101,37 +101,37 @@ class Http:
 
     def post(self, path: str, body: Mapping[str, Any], *, repeat: bool = False, method: str = "POST") -> Any:
         """Send a JSON request and return the decoded body. ``repeat`` marks it as idempotent and safe to retry."""
-        given = {name: value for name, value in {**body, "restrict": self._restriction}.items() if value is not None}
-        return self._request(method, quote(path), canonical_json(given), repeat=repeat)
+        fields = {name: value for name, value in {**body, "restrict": self._restriction}.items() if value is not None}
+        return self._request(method, quote(path), canonical_json(fields), repeat=repeat)
 
     def close(self) -> None:
         """Close the idle connections. A later request opens a new one."""
         self._pool.close()
 
     def _request(self, method: str, path: str, body: bytes | None, *, repeat: bool) -> Any:
-        end = time.monotonic() + self._patience_s
+        deadline = time.monotonic() + self._retry_timeout_s
         while True:
             try:
                 response = self._pool.request(method, self._base_path + path, body, self._headers)
             except HTTPError as exc:
                 cause = exc.__cause__ or next((arg for arg in exc.args if isinstance(arg, Exception)), exc)
-                if not repeat or isinstance(cause, ssl.SSLCertVerificationError) or time.monotonic() >= end:
+                if not repeat or isinstance(cause, ssl.SSLCertVerificationError) or time.monotonic() >= deadline:
                     reason = cause.strerror or str(cause) if isinstance(cause, OSError) else type(cause).__name__
                     raise LedgerUnavailable(f"{self.where} cannot be reached: {reason}") from exc
-                time.sleep(min(1.0, max(0.0, end - time.monotonic())))
+                time.sleep(min(1.0, max(0.0, deadline - time.monotonic())))
                 continue
-            status, document, delay = response.status, _document(response), _retry_after(response)
+            status, document, delay = response.status, _parse_body(response), _retry_after(response)
             if status == 200 and document is not None:
                 return document
             error = _api_error(status, document)
             # Only the API can promise that a rejected request had no effect.
-            retry = status in (429, 503) if error else repeat and status in _TRANSIENT
+            may_retry = status in (429, 503) if error else repeat and status in _TRANSIENT_STATUSES
             error = error or _proxy_error(self.where, response)
             if isinstance(error, TooMuchWaiting):
                 error.retry_after_s = delay
-            elif delay is None and status in _TRANSIENT and document is None:
+            elif delay is None and status in _TRANSIENT_STATUSES and document is None:
                 delay = 1.0
-            if not retry or delay is None or time.monotonic() + delay > end:
+            if not may_retry or delay is None or time.monotonic() + delay > deadline:
                 raise error
             time.sleep(max(delay, 0.1))
 
@@ -148,7 +148,7 @@ def route(template: str, **values: str) -> str:
     return template.format_map({name: value.strip() for name, value in values.items()})
 
 
-def _document(response: BaseHTTPResponse) -> Any:
+def _parse_body(response: BaseHTTPResponse) -> Any:
     """Return the parsed body, or None if it is not JSON."""
     try:
         return json.loads(response.data)
@@ -161,7 +161,7 @@ def _retry_after(response: BaseHTTPResponse) -> float | None:
     return float(seconds) if seconds.isdecimal() else None
 
 
-def _texts(value: Any) -> Sequence[str]:
+def _query_values(value: Any) -> Sequence[str]:
     if value is None:
         return ()
     if isinstance(value, bool):
@@ -169,13 +169,17 @@ def _texts(value: Any) -> Sequence[str]:
     return tuple(map(str, value)) if isinstance(value, list | tuple) else (str(value),)
 
 
-def _known(kind: type[RedriveError]) -> Iterator[type[RedriveError]]:
-    yield kind
-    for below in kind.__subclasses__():
-        yield from _known(below)
+def _walk_subclasses(error_class: type[RedriveError]) -> Iterator[type[RedriveError]]:
+    yield error_class
+    for subclass in error_class.__subclasses__():
+        yield from _walk_subclasses(subclass)
 
 
-_BY_CODE: Final = {kind.code: kind for kind in _known(RedriveError) if kind.__module__ == errors.__name__}
+_ERROR_BY_CODE: Final = {
+    error_class.code: error_class
+    for error_class in _walk_subclasses(RedriveError)
+    if error_class.__module__ == errors.__name__
+}
 
 
 def _api_error(status: int, document: Any) -> RedriveError | None:
@@ -183,8 +187,8 @@ def _api_error(status: int, document: Any) -> RedriveError | None:
     match document:
         case {"error": {"code": str(code), "message": str(message), "type": str()}}:
             details = document["error"]
-            fallback = _BY_STATUS.get(status, RedriveError if status >= 500 else errors.InvalidInput)
-            return _BY_CODE.get(code, fallback)(message, param=details.get("param"), hint=details.get("hint"))
+            fallback = _ERROR_BY_STATUS.get(status, RedriveError if status >= 500 else errors.InvalidInput)
+            return _ERROR_BY_CODE.get(code, fallback)(message, param=details.get("param"), hint=details.get("hint"))
     return None
 
 
@@ -194,8 +198,8 @@ def _proxy_error(origin: str, response: BaseHTTPResponse) -> RedriveError:
     name = f"HTTP {status} {responses.get(status, '')}".rstrip()
     message = f"{origin} returned {name}, which is not a redrive API response"
     if status in _PROXY_HINTS:
-        return _BY_STATUS[status](message, hint=_PROXY_HINTS[status])
-    if status >= 500 or status in _TRANSIENT:
+        return _ERROR_BY_STATUS[status](message, hint=_PROXY_HINTS[status])
+    if status >= 500 or status in _TRANSIENT_STATUSES:
         return LedgerUnavailable(
             message, hint="check that the API is running behind the proxy; the request may have taken effect"
         )

@@ -29,18 +29,18 @@ class RemoteInsight(RemoteService):
 
     def describe_blocks(self, found: Sequence[GateView], now: int, *, actor: str = "") -> list[str]:
         """Describe each scope's block or open circuit breaker. The text is empty if it has neither."""
-        told = {
-            (one["kind"], one["name"]): one["text"]
-            for one in self._http.acting_as(actor).get("/limits/closed")["items"]
+        texts = {
+            (item["kind"], item["name"]): item["text"]
+            for item in self._http.acting_as(actor).get("/limits/closed")["items"]
         }
-        return [told.get((view.kind, view.name), "") for view in found]
+        return [texts.get((view.kind, view.name), "") for view in found]
 
     def failing_destinations(self, *, actor: str = "") -> list[FailingDestination]:
         """List failing destinations with waiting deliveries or dead letters from the last day, worst first."""
         return [
-            FailingDestination(one["destination"], one["name"], one["since_at"] and _at(one["since_at"]))
-            for one in self._http.acting_as(actor).get("/overview", lately="24h")["destinations"]
-            if is_incident(one["destination"], HealthLevel[one["does"].upper()], one["waits"] + one["dead"])
+            FailingDestination(item["destination"], item["name"], item["since_at"] and _parse_time_us(item["since_at"]))
+            for item in self._http.acting_as(actor).get("/overview", lately="24h")["destinations"]
+            if is_incident(item["destination"], HealthLevel[item["does"].upper()], item["waits"] + item["dead"])
         ]
 
 
@@ -49,11 +49,11 @@ class RemoteHistory(RemoteService):
 
     def event(self, event_id: str, *, actor: str = "") -> Sequence[TimelineEntry]:
         """Return the combined timeline of an event's deliveries."""
-        return self._of(event_id, actor)
+        return self._fetch_timeline(event_id, actor)
 
     def destination(self, destination_id: str, *, actor: str = "") -> Sequence[TimelineEntry]:
         """Return a destination's timeline of configuration changes, throttling and dead letters."""
-        return self._of(destination_id, actor)
+        return self._fetch_timeline(destination_id, actor)
 
     def dead_letters(self, destination_id: str, *, actor: str = "") -> Sequence[TimelineEntry]:
         """Return no entries, because :meth:`destination` already includes dead letters."""
@@ -61,11 +61,12 @@ class RemoteHistory(RemoteService):
 
     def redrive(self, redrive_id: str, *, actor: str = "") -> Sequence[TimelineEntry]:
         """Return a replay's timeline: planning, approval, start, halts and delivery outcomes."""
-        return self._of(redrive_id, actor)
+        return self._fetch_timeline(redrive_id, actor)
 
-    def _of(self, subject: str, actor: str) -> Sequence[TimelineEntry]:
+    def _fetch_timeline(self, subject: str, actor: str) -> Sequence[TimelineEntry]:
         return [
-            record(TimelineEntry, one) for one in self._http.acting_as(actor).get("/history", subject=subject)["items"]
+            record(TimelineEntry, item)
+            for item in self._http.acting_as(actor).get("/history", subject=subject)["items"]
         ]
 
 
@@ -74,34 +75,41 @@ def examined(http: Http) -> Diagnosis:
 
     For each retry budget, the report has the start time and the attempt count, but not the individual attempts.
     """
-    shown = http.get("/doctor")
+    document = http.get("/doctor")
     return Diagnosis(
-        entries=shown["entries"],
-        first_at=_at(shown["first_at"]),
-        last_at=_at(shown["last_at"]),
-        deliveries=shown["deliveries"],
-        attempts=shown["attempts"],
-        suspects=tuple(map(_suspect, shown["suspects"])),
-        notes=tuple(shown["notes"]),
+        entries=document["entries"],
+        first_at=_parse_time_us(document["first_at"]),
+        last_at=_parse_time_us(document["last_at"]),
+        deliveries=document["deliveries"],
+        attempts=document["attempts"],
+        suspects=tuple(map(_decode_suspect, document["suspects"])),
+        notes=tuple(document["notes"]),
     )
 
 
-def _suspect(shown: dict[str, Any]) -> ProblemGroup:
-    findings = tuple(DoctorFinding(Rule(one["rule"]), one["evidence"]) for one in shown["findings"])
-    delivery = LoggedDelivery(shown["event"] or "", shown["destination"] or "", tuple(map(_budget, shown["budgets"])))
-    return ProblemGroup(findings, delivery, shown["deliveries"], shown["attempts"], shown["of_destination"])
+def _decode_suspect(document: dict[str, Any]) -> ProblemGroup:
+    findings = tuple(DoctorFinding(Rule(item["rule"]), item["evidence"]) for item in document["findings"])
+    delivery = LoggedDelivery(
+        document["event"] or "", document["destination"] or "", tuple(map(_decode_budget, document["budgets"]))
+    )
+    return ProblemGroup(findings, delivery, document["deliveries"], document["attempts"], document["of_destination"])
 
 
-def _budget(shown: dict[str, Any]) -> AttemptSeries:
-    job, delivered_at = shown["job"], None if shown["delivered_at"] is None else _at(shown["delivered_at"])
-    producer, release = shown["producer"] or "", shown["release"] or ""
-    entries = [LogEntry(_at(shown["opened_at"]), job, LogStep.ENQUEUED, producer=producer, release=release)]
+def _decode_budget(document: dict[str, Any]) -> AttemptSeries:
+    job, delivered_at = (
+        document["job"],
+        None if document["delivered_at"] is None else _parse_time_us(document["delivered_at"]),
+    )
+    producer, release = document["producer"] or "", document["release"] or ""
+    entries = [
+        LogEntry(_parse_time_us(document["opened_at"]), job, LogStep.ENQUEUED, producer=producer, release=release)
+    ]
     if delivered_at is not None:
         entries.append(LogEntry(delivered_at, job, LogStep.DELIVERED))
     return AttemptSeries(
-        job, SeriesReason(shown["opened"]), tuple(entries), shown["attempts"], 0, None, None, delivered_at
+        job, SeriesReason(document["opened"]), tuple(entries), document["attempts"], 0, None, None, delivered_at
     )
 
 
-def _at(text: str) -> int:
+def _parse_time_us(text: str) -> int:
     return utc_us(datetime.fromisoformat(text))

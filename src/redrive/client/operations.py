@@ -46,37 +46,45 @@ def times(since: int | None, until: int | None) -> dict[str, str | None]:
     return {name: None if at is None else iso(at) for name, at in (("since", since), ("until", until))}
 
 
-def _query(filters: DeadLetterFilter | DeliveryFilter) -> dict[str, Any]:
+def _filter_query(filters: DeadLetterFilter | DeliveryFilter) -> dict[str, Any]:
     """Encode the shared filter parameters. Reject fields that the API lacks, because omitting one would match more."""
     for name in ("event_types", "hold", "due_at"):
         if getattr(filters, name, None) is not None:
             raise InvalidInput(f"the API cannot filter by {name}", param=name, hint="use direct database access")
-    return {one.name: one.encode(value) for one in PARAMETERS if (value := getattr(filters, one.field)) is not None}
+    return {
+        parameter.name: parameter.encode(value)
+        for parameter in PARAMETERS
+        if (value := getattr(filters, parameter.field)) is not None
+    }
 
 
 def delivery_query(filters: DeliveryFilter) -> dict[str, Any]:
     """Convert a delivery filter to request parameters."""
-    return {**_query(filters), "state": [one.label for one in filters.dispositions or ()], "held": filters.held}
+    return {
+        **_filter_query(filters),
+        "state": [state.label for state in filters.dispositions or ()],
+        "held": filters.held,
+    }
 
 
 def dead_query(filters: DeadLetterFilter) -> dict[str, Any]:
     """Convert a dead letter filter to request parameters."""
-    return _query(filters) | ({} if filters.deliveries is None else {"deliveries": list(filters.deliveries)})
+    return _filter_query(filters) | ({} if filters.deliveries is None else {"deliveries": list(filters.deliveries)})
 
 
-def _none(filters: DeadLetterFilter) -> bool:
+def _matches_nothing(filters: DeadLetterFilter) -> bool:
     """Return whether the filter has an empty ID list, which a query string cannot express."""
     return filters.deliveries is not None and not filters.deliveries
 
 
-def _status(shown: dict[str, Any]) -> StatusView:
-    status = record(StatusView, shown)
+def _decode_status(document: dict[str, Any]) -> StatusView:
+    status = record(StatusView, document)
     overloads = tuple(record(Load, load) for load in status.overloads)
     return replace(status, overloads=overloads, closed=tuple(record(GateView, view) for view in status.closed))
 
 
-def _due(shown: dict[str, Any]) -> DueView:
-    return record(DueView, {"startable": shown["due"], **shown})  # Older servers do not report startable.
+def _decode_due(document: dict[str, Any]) -> DueView:
+    return record(DueView, {"startable": document["due"], **document})  # Older servers do not report startable.
 
 
 class RemoteOperations(RemoteService):
@@ -88,8 +96,8 @@ class RemoteOperations(RemoteService):
     result = remote(Operations.result, actor=None)
     progress = remote(Operations.progress)
     cancel = remote(Operations.cancel)
-    status = remote(Operations.status, _status)
-    due = remote(Operations.due, _due)
+    status = remote(Operations.status, _decode_status)
+    due = remote(Operations.due, _decode_due)
     envelopes = remote(Operations.envelopes)
     workers = remote(Operations.workers)
 
@@ -97,45 +105,47 @@ class RemoteOperations(RemoteService):
         self, filters: DeliveryFilter | None = None, *, after: str | None = None, limit: int = PAGE, actor: str = ""
     ) -> Page[DeliveryView]:
         """Return a page of deliveries, newest first. Pass ``Page.next`` as ``after`` for the next page."""
-        chosen = filters or DeliveryFilter()
-        if chosen.dispositions is not None and not chosen.dispositions:
+        delivery_filter = filters or DeliveryFilter()
+        if delivery_filter.dispositions is not None and not delivery_filter.dispositions:
             return Page([], None)
-        page = self._http.acting_as(actor).get("/deliveries", after=after, limit=limit, **delivery_query(chosen))
-        return Page([record(DeliveryView, one) for one in page["items"]], page["next"])
+        page = self._http.acting_as(actor).get(
+            "/deliveries", after=after, limit=limit, **delivery_query(delivery_filter)
+        )
+        return Page([record(DeliveryView, item) for item in page["items"]], page["next"])
 
     def payload(self, delivery_id: str, *, actor: str | None = None) -> tuple[str, bytes]:
         """Return a delivery's payload as (content type, bytes). The read is recorded in the audit log."""
-        found = self._http.acting_as(actor).get(route("/deliveries/{delivery}/payload", delivery=delivery_id))
-        return found["content_type"], base64.b64decode(found["payload_base64"])
+        document = self._http.acting_as(actor).get(route("/deliveries/{delivery}/payload", delivery=delivery_id))
+        return document["content_type"], base64.b64decode(document["payload_base64"])
 
     def dead_letters(
         self, filters: DeadLetterFilter | None = None, *, after: str | None = None, limit: int = PAGE, actor: str = ""
     ) -> Page[DeadLetterView]:
         """Return a page of dead letters, newest first."""
-        chosen = filters or DeadLetterFilter()
-        if _none(chosen):
+        dead_filter = filters or DeadLetterFilter()
+        if _matches_nothing(dead_filter):
             return Page([], None)
-        state = None if chosen.state is None else chosen.state.value
+        state = None if dead_filter.state is None else dead_filter.state.value
         page = self._http.acting_as(actor).get(
-            "/dead-letters", after=after, limit=limit, state=state, **dead_query(chosen)
+            "/dead-letters", after=after, limit=limit, state=state, **dead_query(dead_filter)
         )
-        return Page([record(DeadLetterView, one) for one in page["items"]], page["next"])
+        return Page([record(DeadLetterView, item) for item in page["items"]], page["next"])
 
     def dead_letter_counts(
         self, filters: DeadLetterFilter | None = None, *, actor: str = ""
     ) -> Sequence[DeadLetterCount]:
         """Count open dead letters by destination, cause and category."""
-        if filters is not None and _none(filters):
+        if filters is not None and _matches_nothing(filters):
             return []
-        found = self._http.acting_as(actor).get("/dead-letters/counts", **dead_query(filters or DeadLetterFilter()))
-        return [record(DeadLetterCount, one) for one in found["items"]]
+        page = self._http.acting_as(actor).get("/dead-letters/counts", **dead_query(filters or DeadLetterFilter()))
+        return [record(DeadLetterCount, item) for item in page["items"]]
 
     def dead_letter_errors(self, filters: DeadLetterFilter | None = None, *, actor: str = "") -> Sequence[ErrorGroup]:
         """Group open dead letters by handler, exception class and location."""
-        if filters is not None and _none(filters):
+        if filters is not None and _matches_nothing(filters):
             return []
-        found = self._http.acting_as(actor).get("/dead-letters/errors", **dead_query(filters or DeadLetterFilter()))
-        return [record(ErrorGroup, one) for one in found["items"]]
+        page = self._http.acting_as(actor).get("/dead-letters/errors", **dead_query(filters or DeadLetterFilter()))
+        return [record(ErrorGroup, item) for item in page["items"]]
 
     def retention(self, *, actor: str = "") -> RetentionView:
         """Return the progress of ledger retention."""
@@ -143,7 +153,7 @@ class RemoteOperations(RemoteService):
 
     def destination_names(self, *, actor: str = "") -> dict[str, str]:
         """Map destination IDs to names."""
-        return {one: name for one, (_, name) in self.naming.destinations(actor).items()}
+        return {destination_id: name for destination_id, (_, name) in self.naming.destinations(actor).items()}
 
     @property
     def naming(self) -> RemoteNaming:
@@ -175,10 +185,10 @@ class RemoteNaming(RemoteService):
 
     def destinations(self, actor: str = "") -> dict[str, tuple[str, str]]:
         """Map destination IDs to (tenant, name)."""
-        found = chain(
+        items = chain(
             *(self._http.acting_as(actor).pages("/destinations", removed=removed) for removed in (None, True))
         )
-        return {one["destination_id"]: (one["tenant"], one["name"]) for one in found}
+        return {item["destination_id"]: (item["tenant"], item["name"]) for item in items}
 
     def unknown(self, filters: DeadLetterFilter | DeliveryFilter, *, actor: str = "") -> NotFound | None:
         """Return None. The API reports unknown names only for replays and discards."""
@@ -186,7 +196,7 @@ class RemoteNaming(RemoteService):
 
     def labels(self, *, actor: str = "") -> dict[str, str]:
         """Map destination IDs to display names."""
-        return {one: name for one, (_, name) in self.destinations(actor).items()}
+        return {destination_id: name for destination_id, (_, name) in self.destinations(actor).items()}
 
     def resolve(self, gate: Gate, *, tenant: str | None = None, as_is: bool = False, actor: str = "") -> ResolvedScopes:
         """Resolve a destination name within ``tenant``. Any other scope is returned unchanged."""
@@ -211,7 +221,7 @@ class RemotePausing(RemoteService):
         Pauses of a credential scope are included, but the result cannot tell which deliveries they apply to.
         """
         return ActivePauses(
-            tuple(record(PauseView, one) for one in self._http.acting_as(actor).pages("/pauses", tenant=tenant))
+            tuple(record(PauseView, item) for item in self._http.acting_as(actor).pages("/pauses", tenant=tenant))
         )
 
     def pause(
@@ -225,8 +235,8 @@ class RemotePausing(RemoteService):
         replace: bool = False,
     ) -> PauseView:
         """Pause a scope, so that no worker starts an attempt in it after this call returns."""
-        how = {"lasts": None if for_us is None else f"{for_us}us", "age": "stop" if stop_age else "run"}
-        body = {"gate": gate_of(gate), "reason": reason, "replace": replace, **how}
+        options = {"lasts": None if for_us is None else f"{for_us}us", "age": "stop" if stop_age else "run"}
+        body = {"gate": gate_of(gate), "reason": reason, "replace": replace, **options}
         return record(PauseView, self._http.acting_as(actor).post("/pauses", body))
 
     def resume(
@@ -242,10 +252,10 @@ class RemotePausing(RemoteService):
 
         With ``paused``, raise :class:`~redrive.errors.NotFound` unless the scope is paused.
         """
-        found = self._http.acting_as(actor).post(
+        document = self._http.acting_as(actor).post(
             "/pauses/in-doubt", {"gate": gate_of(gate), "paused": paused}, repeat=True
         )
-        return None if found["count"] is None else Count(found["count"], found["more"])
+        return None if document["count"] is None else Count(document["count"], document["more"])
 
     def hold(self, delivery_id: str, *, reason: str, actor: str = "", wait_s: float = 0.0) -> None:
         """Hold a waiting delivery. If an attempt is running, wait up to ``wait_s`` seconds for it to end."""

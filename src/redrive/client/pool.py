@@ -19,7 +19,7 @@ _IDLE_S: Final = 2.0
 
 
 class _Connection(HTTPConnection):
-    _expires = 0.0
+    _expires_at = 0.0
 
     def connect(self) -> None:
         super().connect()
@@ -28,12 +28,12 @@ class _Connection(HTTPConnection):
 
     def getresponse(self) -> HTTPResponse:  # type: ignore[override]
         response = super().getresponse()
-        self._expires = time.monotonic() + _IDLE_S
+        self._expires_at = time.monotonic() + _IDLE_S
         return response
 
     @property
     def is_connected(self) -> bool:
-        return time.monotonic() < self._expires and super().is_connected
+        return time.monotonic() < self._expires_at and super().is_connected
 
 
 class _TlsConnection(_Connection, HTTPSConnection):
@@ -46,7 +46,7 @@ class ClientConnectionPool:
     def __init__(self, origin: str, timeout_s: float) -> None:
         self._origin = origin
         self._timeout_s = timeout_s
-        self._pool = self._create()
+        self._pool = self._create_pool()
         fork.in_child(self, ClientConnectionPool._after_fork)
 
     def request(self, method: str, path: str, body: bytes | None, headers: Mapping[str, str]) -> BaseHTTPResponse:
@@ -57,10 +57,10 @@ class ClientConnectionPool:
     def close(self) -> None:
         """Close the idle connections. The pool remains usable."""
         fork.check()
-        previous, self._pool = self._pool, self._create()
+        previous, self._pool = self._pool, self._create_pool()
         previous.close()
 
-    def _create(self) -> HTTPConnectionPool:
+    def _create_pool(self) -> HTTPConnectionPool:
         try:
             pool = connection_from_url(self._origin, timeout=self._timeout_s, maxsize=_MAX_IDLE)
         except LocationValueError:
@@ -70,4 +70,4 @@ class ClientConnectionPool:
 
     def _after_fork(self) -> None:
         fork.leave(self._pool)  # closing it needs a lock that another thread may have held during the fork
-        self._pool = self._create()
+        self._pool = self._create_pool()

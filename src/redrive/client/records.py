@@ -18,46 +18,46 @@ T = TypeVar("T")
 
 def record(kind: Callable[..., T], shown: Mapping[str, Any]) -> T:
     """Decode one record. Required fields that the API omits are set to 0."""
-    given = {}
-    for name, hint, needed in _fields(kind):
+    values = {}
+    for name, hint, is_required in _field_specs(kind):
         if name in shown:
-            given[name] = _value(hint, name, shown[name])
-        elif needed:
-            given[name] = 0
-    return kind(**given)
+            values[name] = _decode_value(hint, name, shown[name])
+        elif is_required:
+            values[name] = 0
+    return kind(**values)
 
 
 def decode(hint: Any, shown: Any) -> Any:
     """Decode a JSON value as the type ``hint``."""
-    return _value(hint, "", shown)
+    return _decode_value(hint, "", shown)
 
 
 @cache
-def _fields(kind: Any) -> tuple[tuple[str, Any, bool], ...]:
-    hints = get_type_hints(kind)
+def _field_specs(cls: Any) -> tuple[tuple[str, Any, bool], ...]:
+    hints = get_type_hints(cls)
     return tuple(
-        (each.name, hints[each.name], each.default is MISSING and each.default_factory is MISSING)
-        for each in fields(kind)
+        (field.name, hints[field.name], field.default is MISSING and field.default_factory is MISSING)
+        for field in fields(cls)
     )
 
 
-def _value(hint: Any, name: str, shown: Any) -> Any:
-    if shown is None:
+def _decode_value(hint: Any, name: str, raw: Any) -> Any:
+    if raw is None:
         return None
-    origin, inside = get_origin(hint), get_args(hint)
+    origin, type_args = get_origin(hint), get_args(hint)
     if origin in (Union, types.UnionType):
-        return _value(next(part for part in inside if part is not type(None)), name, shown)
+        return _decode_value(next(part for part in type_args if part is not type(None)), name, raw)
     if isinstance(origin, type) and issubclass(origin, Mapping):
-        return {key: _value(inside[1], "", item) for key, item in shown.items()}
+        return {key: _decode_value(type_args[1], "", item) for key, item in raw.items()}
     if isinstance(origin, type) and issubclass(origin, Sequence):
-        kinds = inside if origin is tuple and inside[-1] is not Ellipsis else (inside[0],) * len(shown)
-        return tuple(_value(one, "", item) for one, item in zip(kinds, shown, strict=True))
+        item_types = type_args if origin is tuple and type_args[-1] is not Ellipsis else (type_args[0],) * len(raw)
+        return tuple(_decode_value(item_type, "", item) for item_type, item in zip(item_types, raw, strict=True))
     if hint is Rate:
-        return Rate.parse(shown)
+        return Rate.parse(raw)
     if isinstance(hint, type) and is_dataclass(hint):
-        return record(hint, shown)
+        return record(hint, raw)
     if isinstance(hint, type) and issubclass(hint, enum.StrEnum):
-        return hint(shown)
-    if hint is int and isinstance(shown, str):
-        return utc_us(datetime.fromisoformat(shown), name)
-    return shown
+        return hint(raw)
+    if hint is int and isinstance(raw, str):
+        return utc_us(datetime.fromisoformat(raw), name)
+    return raw

@@ -28,7 +28,7 @@ from redrive.recovery.resend import OVERRIDES, Resend
 _POLL_S: Final = 0.5
 
 
-def _chosen(selection: Selection) -> dict[str, Any]:
+def _filter_params(selection: Selection) -> dict[str, Any]:
     return dead_query(selection.filter)
 
 
@@ -36,12 +36,16 @@ def _path(selection: Selection | Resend) -> str:
     return "/resends" if isinstance(selection, Resend) else "/redrives"
 
 
-def _wanted(selection: Selection | Resend) -> dict[str, Any]:
+def _selection_params(selection: Selection | Resend) -> dict[str, Any]:
     if isinstance(selection, Resend):
         times = {name: iso(at) for name in ("since", "until") if (at := getattr(selection, name)) is not None}
         overrides = {name: getattr(selection, name) or None for name in OVERRIDES}  # unknown to older servers
         return {**asdict(selection), **times, **overrides, "deliveries": list(selection.deliveries) or None}
-    return {**_chosen(selection), "doubts_settled": selection.doubts_settled, "generations": selection.generations}
+    return {
+        **_filter_params(selection),
+        "doubts_settled": selection.doubts_settled,
+        "generations": selection.generations,
+    }
 
 
 class RemotePlans(RemoteService):
@@ -54,9 +58,9 @@ class RemotePlans(RemoteService):
 
     def preview(self, selection: Selection | Resend, *, actor: str = "", unpaused: bool = False) -> PlanPreview:
         """Preview which dead letters a replay would include and exclude, without changing anything."""
-        body = {**_wanted(selection), "unpaused": unpaused or None}
-        shown = self._http.acting_as(actor).post(f"{_path(selection)}/preview", body, repeat=True)
-        return record(PlanPreview, {**shown, "letters": [(0, 0, False)] * shown["selected"]})
+        body = {**_selection_params(selection), "unpaused": unpaused or None}
+        document = self._http.acting_as(actor).post(f"{_path(selection)}/preview", body, repeat=True)
+        return record(PlanPreview, {**document, "letters": [(0, 0, False)] * document["selected"]})
 
     def create(
         self,
@@ -74,19 +78,34 @@ class RemotePlans(RemoteService):
         Raises:
             Conflict: The selection has changed since the preview passed as ``seen``.
         """
-        how = pacing or Pacing()
-        pace = {"rate": str(how.rate), "canary": how.canary, "halt_percent": how.halt_percent, "attempts": how.attempts}
-        said = {"reason": reason, "digest": None if seen is None else seen.digest, "start": start, "attended": attended}
+        effective_pacing = pacing or Pacing()
+        pacing_fields = {
+            "rate": str(effective_pacing.rate),
+            "canary": effective_pacing.canary,
+            "halt_percent": effective_pacing.halt_percent,
+            "attempts": effective_pacing.attempts,
+        }
+        options = {
+            "reason": reason,
+            "digest": None if seen is None else seen.digest,
+            "start": start,
+            "attended": attended,
+        }
         if isinstance(selection, Resend):
-            del said["attended"]
+            del options["attended"]
         return record(
-            RedriveView, self._http.acting_as(actor).post(_path(selection), {**_wanted(selection), **pace, **said})
+            RedriveView,
+            self._http.acting_as(actor).post(
+                _path(selection), {**_selection_params(selection), **pacing_fields, **options}
+            ),
         )
 
     def rules(self, *, actor: str = "") -> RecoveryRules:
         """Return the server's effective replay rules."""
-        shown = self._http.acting_as(actor).get("/redrives/rules")
-        rules = record(RecoveryRules, {"good_for" if name == "good_for_us" else name: shown[name] for name in shown})
+        document = self._http.acting_as(actor).get("/redrives/rules")
+        rules = record(
+            RecoveryRules, {"good_for" if name == "good_for_us" else name: document[name] for name in document}
+        )
         return replace(rules, proof_for=frozenset(rules.proof_for))
 
     def set_approval_threshold(
@@ -114,7 +133,7 @@ class RemotePlans(RemoteService):
         page = self._http.acting_as(actor).get(
             route("/redrives/{redrive}/items", redrive=redrive_id), after=after, limit=limit
         )
-        return [record(ReplayItem, one) for one in page["items"]], page["next"]
+        return [record(ReplayItem, item) for item in page["items"]], page["next"]
 
     def approve(self, redrive_id: str, *, reason: str, actor: str = "", digest: str | None = None) -> RedriveView:
         """Approve another user's plan."""
@@ -147,16 +166,16 @@ class RemoteReleases(RemoteService):
         actor: str = "",
     ) -> RedriveView:
         """Poll a replay until it finishes or halts, ``stop`` is set, or it stalls for ``wait_s`` seconds."""
-        end, before = time.monotonic() + wait_s, None
+        deadline, last_progress = time.monotonic() + wait_s, None
         while True:
             view = record(
                 RedriveView, self._http.acting_as(actor).get(route("/redrives/{redrive}", redrive=redrive_id))
             )
             seen(view)
-            if view.progress != before:
-                before, end = view.progress, time.monotonic() + wait_s
-            settled = not view.progress.under_way and view.state is not ReplayState.RELEASING
-            if settled or time.monotonic() >= end or stop.wait(_POLL_S):
+            if view.progress != last_progress:
+                last_progress, deadline = view.progress, time.monotonic() + wait_s
+            is_finished = not view.progress.under_way and view.state is not ReplayState.RELEASING
+            if is_finished or time.monotonic() >= deadline or stop.wait(_POLL_S):
                 return view
 
 
@@ -165,29 +184,31 @@ class RemoteDeadLetters(RemoteService):
 
     def preview(self, selection: Selection, *, actor: str = "") -> DiscardPreview:
         """Preview a discard without changing anything."""
-        found = self._http.acting_as(actor).post("/dead-letters/discard/preview", _chosen(selection), repeat=True)
-        return record(DiscardPreview, found)
+        response = self._http.acting_as(actor).post(
+            "/dead-letters/discard/preview", _filter_params(selection), repeat=True
+        )
+        return record(DiscardPreview, response)
 
     def approve_discard(
         self, selection: Selection, *, reason: str, actor: str = "", seen: DiscardPreview | None = None
     ) -> DiscardPreview:
         """Allow a different user to discard exactly these dead letters."""
-        body = {**_chosen(selection), "reason": reason, "digest": None if seen is None else seen.digest}
+        body = {**_filter_params(selection), "reason": reason, "digest": None if seen is None else seen.digest}
         return record(DiscardPreview, self._http.acting_as(actor).post("/dead-letters/discard/approve", body))
 
     def correct(
         self, delivery_id: str, payload: Any, *, reason: str, actor: str = "", doubts_settled: bool = False
     ) -> str:
         """Close a dead letter, enqueue a delivery with a corrected payload, and return the new delivery's ID."""
-        carried = {"payload": payload}
+        payload_field = {"payload": payload}
         if isinstance(payload, str | bytes):
-            body = payload.encode() if isinstance(payload, str) else payload
-            carried = {"payload_base64": base64.b64encode(body).decode()}
-        given = {**carried, "reason": reason, "doubts_settled": doubts_settled}
+            payload_bytes = payload.encode() if isinstance(payload, str) else payload
+            payload_field = {"payload_base64": base64.b64encode(payload_bytes).decode()}
+        request_body = {**payload_field, "reason": reason, "doubts_settled": doubts_settled}
         return str(
-            self._http.acting_as(actor).post(route("/deliveries/{delivery}/correct", delivery=delivery_id), given)[
-                "delivery"
-            ]
+            self._http.acting_as(actor).post(
+                route("/deliveries/{delivery}/correct", delivery=delivery_id), request_body
+            )["delivery"]
         )
 
     def discard(
@@ -205,5 +226,5 @@ class RemoteDeadLetters(RemoteService):
             Conflict: The selection has changed since the preview passed as ``seen``.
         """
         digest = None if seen is None else seen.digest
-        body = {**_chosen(selection), "reason": reason, "applied": applied, "digest": digest}
+        body = {**_filter_params(selection), "reason": reason, "applied": applied, "digest": digest}
         return int(self._http.acting_as(actor).post("/dead-letters/discard", body)["closed"])

@@ -32,23 +32,23 @@ class RemoteSweeps(RemoteService):
         self, policy: str, at: datetime | None = None, after: str | None = None, *, actor: str = ""
     ) -> Iterator[TenantBacklog]:
         """Count each tenant's expired and held rows, without deleting anything."""
-        found = self._http.acting_as(actor).pages("/sweeps/preview", after, policy=policy, at=_iso(at))
-        return (record(TenantBacklog, one) for one in found)
+        rows = self._http.acting_as(actor).pages("/sweeps/preview", after, policy=policy, at=_iso(at))
+        return (record(TenantBacklog, row) for row in rows)
 
     def latest(
         self, policy: str | None = None, limit: int = 100, *, after: str | None = None, actor: str = ""
     ) -> Sequence[SweepView]:
         """List sweeps, newest first."""
         return [
-            record(SweepView, one)
-            for one in self._http.acting_as(actor).get("/sweeps", policy=policy, limit=limit, after=after)["items"]
+            record(SweepView, row)
+            for row in self._http.acting_as(actor).get("/sweeps", policy=policy, limit=limit, after=after)["items"]
         ]
 
     def tenants(self, sweep: str, after: str | None = None, *, actor: str = "") -> Iterator[TenantView]:
         """Yield a sweep's result for each tenant."""
         return (
-            record(TenantView, one)
-            for one in self._http.acting_as(actor).pages(route("/sweeps/{sweep}/tenants", sweep=sweep), after)
+            record(TenantView, row)
+            for row in self._http.acting_as(actor).pages(route("/sweeps/{sweep}/tenants", sweep=sweep), after)
         )
 
 

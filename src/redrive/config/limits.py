@@ -83,18 +83,18 @@ BREAKER_OPTIONS: Final = options_of(
 
 def parse_limits(table: Mapping[str, Any]) -> dict[Gate, Limit]:
     """Parse the ``limits`` table. Raises :class:`InvalidInput` with the location of an error."""
-    found: dict[Gate, Limit] = {}
-    for kind, named in table.items():
+    limits: dict[Gate, Limit] = {}
+    for kind, subtable in table.items():
         if kind not in _KINDS:
             hint = did_you_mean(kind, _KINDS, f"valid names: {', '.join(_KINDS)}")
             raise InvalidInput(f"limits.{kind} is not a limit scope", param="limits", hint=hint)
-        if not isinstance(named, Mapping):
+        if not isinstance(subtable, Mapping):
             raise InvalidInput(f"limits.{kind} must be a table", param="limits", hint="for example [limits.all]")
         if kind == GateKind.ALL.label:
-            found[Gate(GateKind.ALL)] = _limit("limits.all", Gate(GateKind.ALL), named)
+            limits[Gate(GateKind.ALL)] = _parse_limit("limits.all", Gate(GateKind.ALL), subtable)
             continue
-        for name, values in named.items():
-            where = f"limits.{kind}.{name}"
+        for name, values in subtable.items():
+            location = f"limits.{kind}.{name}"
             if not isinstance(values, Mapping):
                 raise InvalidInput(
                     f"limits.{kind} must contain a table for each name",
@@ -102,8 +102,8 @@ def parse_limits(table: Mapping[str, Any]) -> dict[Gate, Limit]:
                     hint=f"for example [limits.{kind}.acme]",
                 )
             gate = Gate(_KINDS[kind], check_label(name, f"limits.{kind}"))
-            found[gate] = _limit(where, gate, values)
-    return found
+            limits[gate] = _parse_limit(location, gate, values)
+    return limits
 
 
 def configured(limits: Mapping[Gate, Limit] | Mapping[str, Any]) -> dict[Gate, Limit]:
@@ -114,20 +114,20 @@ def configured(limits: Mapping[Gate, Limit] | Mapping[str, Any]) -> dict[Gate, L
             param="limits",
             hint='for example {"all": {"rate": "10/s"}}',
         )
-    found: dict[Gate, Limit] = {}
+    validated_limits: dict[Gate, Limit] = {}
     for gate, limit in limits.items():
         if isinstance(gate, Gate) and isinstance(limit, Limit):
             check(gate, limit)
-            found[gate] = limit
+            validated_limits[gate] = limit
         elif isinstance(gate, Gate):
             raise InvalidInput(f"the limits of {gate} must be a Limit", param="limits")
         else:
-            found.update(parse_limits({gate: limit}))
-    return found
+            validated_limits.update(parse_limits({gate: limit}))
+    return validated_limits
 
 
-def _limit(where: str, gate: Gate, values: Mapping[str, Any]) -> Limit:
-    with errors_at(where, param="limits"):
+def _parse_limit(location: str, gate: Gate, values: Mapping[str, Any]) -> Limit:
+    with errors_at(location, param="limits"):
         limit = _read_limit(values)
         check(gate, limit)
     return limit
@@ -175,13 +175,13 @@ def told(value: Any) -> str:
 
 def one(limit: Limit) -> str:
     """Format a limit for display, such as ``10/s, burst 1, at most 5 at once``."""
-    said = []
+    parts = []
     if limit.rate is not None:
-        said.append(f"{limit.rate}, burst {limit.burst or limit.rate.default_burst}")
+        parts.append(f"{limit.rate}, burst {limit.burst or limit.rate.default_burst}")
     if limit.concurrency is not None:
-        said.append(f"at most {limit.concurrency} at once")
+        parts.append(f"at most {limit.concurrency} at once")
     if limit.weight != 1:
-        said.append(f"weight {limit.weight}")
+        parts.append(f"weight {limit.weight}")
     if limit.max_waiting is not None:
-        said.append(f"at most {limit.max_waiting:,} waiting, then {limit.when_full.label}")
-    return ", ".join(said) or "none"
+        parts.append(f"at most {limit.max_waiting:,} waiting, then {limit.when_full.label}")
+    return ", ".join(parts) or "none"

@@ -31,7 +31,7 @@ _PUBLIC_URL: Final = re.compile(
     r"(?P<origin>https?://([\w.-]+|\[[0-9a-f:]+\])(:\d{1,5})?)?(?P<prefix>(/[\w~-][\w.~-]*)*)/?",
     re.ASCII | re.IGNORECASE,
 )
-_WORDS: Final = {
+_BOOLEAN_WORDS: Final = {
     **dict.fromkeys(("1", "true", "yes", "on"), True),
     **dict.fromkeys(("0", "false", "no", "off"), False),
 }
@@ -103,7 +103,7 @@ def _integer_from_text(raw: Any) -> Any:
 
 
 def _boolean_from_text(raw: Any) -> Any:
-    return _WORDS.get(raw.lower(), raw) if isinstance(raw, str) else raw
+    return _BOOLEAN_WORDS.get(raw.lower(), raw) if isinstance(raw, str) else raw
 
 
 def _list_from_text(raw: Any) -> list[Any]:
@@ -133,7 +133,7 @@ def _strings(raw: Any, name: str) -> tuple[str, ...]:
     return tuple(string(item, name) for item in _list(raw))
 
 
-def _ledger(raw: Any, name: str) -> str:
+def _parse_ledger(raw: Any, name: str) -> str:
     if not string(raw, name).startswith(("http://", "https://")):  # HTTP URLs refer to a remote redrive API
         check_url(raw)
     return str(raw)
@@ -146,7 +146,7 @@ def _import_path(raw: Any, name: str) -> str:
     return str(raw)
 
 
-def _size(raw: Any, name: str) -> int:
+def _parse_size(raw: Any, name: str) -> int:
     if isinstance(raw, str):
         digits = raw.rstrip("BKMiIbkm ")
         unit = raw[len(digits) :].strip().upper()
@@ -158,25 +158,25 @@ def _size(raw: Any, name: str) -> int:
     return raw
 
 
-def _seconds(raw: Any, name: str) -> float:
+def _seconds_parser(raw: Any, name: str) -> float:
     if isinstance(raw, bool) or not isinstance(raw, int | float | str):
         raise InvalidSetting("a duration, for example 30, 2.5 or '500ms'")
     return duration_us(raw, name) / 1e6
 
 
-def _networks(raw: Any, name: str) -> tuple[str, ...]:
+def _parse_networks(raw: Any, name: str) -> tuple[str, ...]:
     networks = _strings(raw, name)
     AddressPolicy.build(allowed_private=networks)
     return networks
 
 
-def _ports(raw: Any, name: str) -> tuple[int, ...]:
+def _parse_ports(raw: Any, name: str) -> tuple[int, ...]:
     ports = sorted({integer(item, name) for item in _list(raw)})
     AddressPolicy.build(allowed_ports=ports)
     return tuple(ports)
 
 
-def _share(raw: Any, name: str) -> float:
+def _parse_share(raw: Any, name: str) -> float:
     try:
         return float(raw)
     except (TypeError, ValueError):
@@ -192,7 +192,7 @@ def _address(raw: Any, name: str) -> tuple[str, int] | None:
     return host.strip("[]"), int(port)
 
 
-def _public_url(raw: Any, name: str) -> str:
+def _parse_public_url(raw: Any, name: str) -> str:
     match = _PUBLIC_URL.fullmatch(string(raw, name))
     if match is None:
         raise InvalidSetting("a URL such as https://ops.example.com/redrive, or a path such as /redrive")
@@ -201,7 +201,7 @@ def _public_url(raw: Any, name: str) -> str:
     return origin.removesuffix(":443" if origin.startswith("https:") else ":80") + match["prefix"]
 
 
-def _proxies(raw: Any, name: str) -> tuple[str, ...]:
+def _parse_proxies(raw: Any, name: str) -> tuple[str, ...]:
     try:
         return tuple(str(ip_network(item)) for item in _strings(raw, name))
     except ValueError:
@@ -227,23 +227,23 @@ def table(parse: Callable[[Mapping[str, Any]], Any], summary: str | None = None)
 ADDRESS: Final = ValueType(_address, "ADDRESS", display=lambda pair: ":".join(map(str, pair)) if pair else OFF)
 BOOLEAN: Final = ValueType(boolean, "", _boolean_from_text, cli_type=bool)
 COUNT: Final = ValueType(integer, "N", _integer_from_text)
-DURATION: Final = ValueType(_seconds, "TIME", unit="s")
+DURATION: Final = ValueType(_seconds_parser, "TIME", unit="s")
 HANDLERS: Final = ValueType(_strings, "NAME", _handlers_from_text, cli_type=list[str])
 IMPORT_PATH: Final = ValueType(_import_path, "MODULE:ATTR")
 LABEL: Final = ValueType(check_label, "NAME")
-LEDGER_URL: Final = ValueType(_ledger, "URL")
+LEDGER_URL: Final = ValueType(_parse_ledger, "URL")
 LOG_FORMAT: Final = ValueType(one_of(("text", "json")), "FORMAT")
 MECHANISM: Final = ValueType(lambda raw, name: check_mechanism(raw), "URL", display=redacted)
-NETWORKS: Final = ValueType(_networks, "CIDR", _list_from_text, cli_type=list[str])
-PORTS: Final = ValueType(_ports, "PORT", _ports_from_text, cli_type=list[str])
+NETWORKS: Final = ValueType(_parse_networks, "CIDR", _list_from_text, cli_type=list[str])
+PORTS: Final = ValueType(_parse_ports, "PORT", _ports_from_text, cli_type=list[str])
 PROCESSES: Final = COUNT._replace(read=integer_in(1, MAX_PROCESSES))
-PROXIES: Final = NETWORKS._replace(read=_proxies)
-PUBLIC_URL: Final = ValueType(_public_url, "URL")
+PROXIES: Final = NETWORKS._replace(read=_parse_proxies)
+PUBLIC_URL: Final = ValueType(_parse_public_url, "URL")
 RETENTION: Final = ValueType(
     lambda raw, name: RetentionRules.parse(raw), "RULES", display=lambda rules: rules and str(rules), is_table=True
 )
-SHARE: Final = ValueType(_share, "N")
-SIZE: Final = ValueType(_size, "SIZE")
+SHARE: Final = ValueType(_parse_share, "N")
+SIZE: Final = ValueType(_parse_size, "SIZE")
 SLUG: Final = ValueType(check_slug, "NAME")
 THREADS: Final = COUNT._replace(read=optional(integer, AS_SLOTS), display=lambda count: count or AS_SLOTS)
 VERSION: Final = ValueType(check_label, "VERSION")

@@ -55,12 +55,12 @@ FILE: Final = "redrive.toml"
 DEFAULT: Final = "default"
 
 _PREFIX: Final = "REDRIVE_"
-_ABOUT_CONFIG: Final = frozenset({"REDRIVE_CONFIG", "REDRIVE_PROFILE", "REDRIVE_FAILPOINT", "REDRIVE_TOKEN"})
-_OF_KUBERNETES: Final = re.compile(
+_NON_SETTING_VARIABLES: Final = frozenset({"REDRIVE_CONFIG", "REDRIVE_PROFILE", "REDRIVE_FAILPOINT", "REDRIVE_TOKEN"})
+_KUBERNETES_VARIABLE: Final = re.compile(
     r"_(?:SERVICE_HOST|SERVICE_PORT(?:_\w+)?|PORT(?:_\d+_(?:TCP|UDP|SCTP)(?:_(?:PROTO|PORT|ADDR))?)?)$"
 )
 """Suffixes of the variables that Kubernetes sets per Service. For ``redrive-...`` they also start with ``REDRIVE_``."""
-_OTHER_NAMES: Final = {
+_SYNONYMS: Final = {
     "allow_private": "allowed_private",
     "application": "app",
     "broker": "mechanism",
@@ -239,20 +239,20 @@ class Settings:
 
     def with_value(self, name: str, value: Any, origin: str) -> Settings:
         """Return a copy with one setting changed."""
-        changed: dict[str, Any] = {name: value}
-        return replace(self, **changed, origins=MappingProxyType({**self.origins, name: origin}))
+        changes: dict[str, Any] = {name: value}
+        return replace(self, **changes, origins=MappingProxyType({**self.origins, name: origin}))
 
     def worker(self, base: WorkerSettings | None = None) -> WorkerSettings:
         """Return the application's worker settings (``base``), overridden by explicitly set values."""
         return replace(
             base or WorkerSettings(),
-            **{attribute: getattr(self, name) for name, attribute in _WORKER.items() if self.is_set(name)},
+            **{attribute: getattr(self, name) for name, attribute in _WORKER_ATTRIBUTES.items() if self.is_set(name)},
         )
 
     def with_worker(self, own: WorkerSettings, origin: str) -> Settings:
         """Return a copy in which the application's worker settings fill in the values not set explicitly."""
         settings = self
-        for name, attribute in _WORKER.items():
+        for name, attribute in _WORKER_ATTRIBUTES.items():
             value = getattr(own, attribute)
             if not self.is_set(name) and value != getattr(self, name):
                 settings = settings.with_value(name, value, origin)
@@ -260,13 +260,13 @@ class Settings:
 
     def addresses(self, base: AddressPolicy | None = None) -> AddressPolicy:
         """Return the application's SSRF policy (``base``), overridden by explicitly set values."""
-        mine = AddressPolicy.build(self.allowed_private, self.allowed_ports, self.allow_http)
+        policy = AddressPolicy.build(self.allowed_private, self.allowed_ports, self.allow_http)
         if base is None:
-            return mine
+            return policy
         return AddressPolicy(
-            mine.allowed_private if self.is_set("allowed_private") else base.allowed_private,
-            mine.allowed_ports if self.is_set("allowed_ports") else base.allowed_ports,
-            mine.allow_http if self.is_set("allow_http") else base.allow_http,
+            policy.allowed_private if self.is_set("allowed_private") else base.allowed_private,
+            policy.allowed_ports if self.is_set("allowed_ports") else base.allowed_ports,
+            policy.allow_http if self.is_set("allow_http") else base.allow_http,
         )
 
 
@@ -274,7 +274,7 @@ DECLARED: Final = {item.name: Setting(item.name, **item.metadata) for item in fi
 """The declaration of each setting, by name."""
 NAMES: Final = tuple(DECLARED)
 READERS: Final = {name: declared.parse for name, declared in DECLARED.items()}
-_WORKER: Final = {name: declared.worker for name, declared in DECLARED.items() if declared.worker}
+_WORKER_ATTRIBUTES: Final = {name: declared.worker for name, declared in DECLARED.items() if declared.worker}
 
 
 class _Layer(NamedTuple):
@@ -299,20 +299,20 @@ def load(
     The message gives the location but never the value.
     """
     env = os.environ if environ is None else environ
-    here = cwd or Path.cwd()
-    chosen = config or _variable(env, "REDRIVE_CONFIG") or None
-    name = profile or _variable(env, "REDRIVE_PROFILE") or None
+    directory = cwd or Path.cwd()
+    config_file = config or _read_variable(env, "REDRIVE_CONFIG") or None
+    profile_name = profile or _read_variable(env, "REDRIVE_PROFILE") or None
     layers = [
         _Layer({k: v for k, v in (flags or {}).items() if v is not None}, lambda n: f"flag {flag_of(n)}", True),
-        _environment(env),
-        *_files(here, chosen, name),
+        _environment_layer(env),
+        *_file_layers(directory, config_file, profile_name),
     ]
     values: dict[str, Any] = {}
     origins: dict[str, str] = {}
     for layer in layers:
         for key, raw in layer.values.items():
             # Validate every layer, so that an override cannot hide a mistake.
-            value = _read(key, raw, layer)
+            value = _parse_setting(key, raw, layer)
             if key not in values:
                 values[key] = value
                 origins[key] = layer.where(key)
@@ -332,97 +332,101 @@ def env_of(name: str) -> str:
 # --- layers -----------------------------------------------------------------------------------------
 
 
-def _environment(env: Mapping[str, str]) -> _Layer:
+def _environment_layer(env: Mapping[str, str]) -> _Layer:
     values = {}
     for variable in sorted(env):
-        if not variable.startswith(_PREFIX) or variable in _ABOUT_CONFIG or "SECRET" in variable:
+        if not variable.startswith(_PREFIX) or variable in _NON_SETTING_VARIABLES or "SECRET" in variable:
             continue
         name = variable[len(_PREFIX) :].lower()
         if name not in NAMES:
-            if _OF_KUBERNETES.search(variable):
+            if _KUBERNETES_VARIABLE.search(variable):
                 continue
-            _unknown(f"environment variable {variable}", name, env_of)
-        if value := _variable(env, variable):
+            _raise_unknown_setting(f"environment variable {variable}", name, env_of)
+        if value := _read_variable(env, variable):
             values[name] = value
     return _Layer(values, lambda name: f"env {env_of(name)}", True)
 
 
-def _variable(env: Mapping[str, str], name: str) -> str:
+def _read_variable(env: Mapping[str, str], name: str) -> str:
     """Read a variable, stripping the trailing carriage return that a Windows env file leaves."""
     return env.get(name, "").rstrip()
 
 
-def _files(here: Path, chosen: str | None, profile: str | None) -> list[_Layer]:
-    own = here / FILE if chosen is None else here / chosen
+def _file_layers(directory: Path, config_file: str | None, profile: str | None) -> list[_Layer]:
+    config_path = directory / FILE if config_file is None else directory / config_file
     sources: list[tuple[str, str, Mapping[str, Any]]] = []
-    if chosen is not None or os.path.lexists(own):  # report a broken symlink instead of ignoring it
-        sources.append((chosen or FILE, "", _toml(own, chosen or FILE)))
-    project = here / "pyproject.toml"
-    if project.exists():
-        tool = _toml(project, "pyproject.toml").get("tool", {})
-        mine = tool.get("redrive", {}) if isinstance(tool, dict) else {}
-        if not isinstance(mine, dict):
+    if config_file is not None or os.path.lexists(config_path):  # report a broken symlink instead of ignoring it
+        sources.append((config_file or FILE, "", _load_toml(config_path, config_file or FILE)))
+    pyproject_path = directory / "pyproject.toml"
+    if pyproject_path.exists():
+        tool = _load_toml(pyproject_path, "pyproject.toml").get("tool", {})
+        redrive_table = tool.get("redrive", {}) if isinstance(tool, dict) else {}
+        if not isinstance(redrive_table, dict):
             raise ConfigError("pyproject.toml: tool.redrive must be a table", param="tool.redrive")
-        sources.append(("pyproject.toml", "tool.redrive", mine))
+        sources.append(("pyproject.toml", "tool.redrive", redrive_table))
     layers: list[_Layer] = []
-    known: set[str] = set()
-    found = False
-    for shown, table, data in sources:
-        profiles = data.get("profile", {})
+    profile_names: set[str] = set()
+    profile_exists = False
+    for file_name, table, contents in sources:
+        profiles = contents.get("profile", {})
         if not isinstance(profiles, dict) or not all(isinstance(value, dict) for value in profiles.values()):
-            raise ConfigError(f"{shown}: profile must contain tables, for example [profile.prod]", param="profile")
-        known.update(profiles)
-        for each, values in profiles.items():
-            layer = _file_layer(shown, ".".join(filter(None, (table, "profile", each))), values)
-            if each == profile:
+            raise ConfigError(f"{file_name}: profile must contain tables, for example [profile.prod]", param="profile")
+        profile_names.update(profiles)
+        for name, values in profiles.items():
+            layer = _file_layer(file_name, ".".join(filter(None, (table, "profile", name))), values)
+            if name == profile:
                 layers.append(layer)
-                found = True
-        layers.append(_file_layer(shown, table, {k: v for k, v in data.items() if k != "profile"}))
-    if profile is not None and not found:
-        have = f"available profiles: {', '.join(sorted(known))}" if known else "no profiles are defined"
-        hint = did_you_mean(profile, known, f"add a table [profile.{profile}] to {FILE}")
-        raise ConfigError(f"no profile {profile!r}; {have}", param="profile", hint=hint)
+                profile_exists = True
+        layers.append(_file_layer(file_name, table, {k: v for k, v in contents.items() if k != "profile"}))
+    if profile is not None and not profile_exists:
+        profiles_text = (
+            f"available profiles: {', '.join(sorted(profile_names))}" if profile_names else "no profiles are defined"
+        )
+        hint = did_you_mean(profile, profile_names, f"add a table [profile.{profile}] to {FILE}")
+        raise ConfigError(f"no profile {profile!r}; {profiles_text}", param="profile", hint=hint)
     return layers
 
 
-def _file_layer(shown: str, table: str, values: Mapping[str, Any]) -> _Layer:
-    where = f"{shown} [{table}]" if table else shown
+def _file_layer(file_name: str, table: str, values: Mapping[str, Any]) -> _Layer:
+    location = f"{file_name} [{table}]" if table else file_name
     for name, value in values.items():
         if name not in NAMES:
-            _unknown(f"{where}: {name!r}", name, str)
+            _raise_unknown_setting(f"{location}: {name!r}", name, str)
         if isinstance(value, dict) and not DECLARED[name].type.is_table:
-            raise ConfigError(f"{where}: {name} must be a value, not a table", param=name)
-    return _Layer(values, lambda name: where, False)
+            raise ConfigError(f"{location}: {name} must be a value, not a table", param=name)
+    return _Layer(values, lambda name: location, False)
 
 
-def _toml(path: Path, shown: str) -> dict[str, Any]:
+def _load_toml(path: Path, file_name: str) -> dict[str, Any]:
     try:
         with errors_at(param="config", kind=ConfigError):
-            return parse_toml(decode_toml(path.read_bytes(), shown), shown)
+            return parse_toml(decode_toml(path.read_bytes(), file_name), file_name)
     except FileNotFoundError:
         if path.is_symlink():
-            raise ConfigError(f"{shown} is a link to a file that does not exist", param="config") from None
-        raise ConfigError(f"there is no configuration file {shown}", param="config") from None
+            raise ConfigError(f"{file_name} is a link to a file that does not exist", param="config") from None
+        raise ConfigError(f"there is no configuration file {file_name}", param="config") from None
     except OSError as exc:
-        raise ConfigError(f"{shown} cannot be read: {exc.strerror}", param="config") from None
+        raise ConfigError(f"{file_name} cannot be read: {exc.strerror}", param="config") from None
 
 
-def _unknown(what: str, name: str, spell: Callable[[str], str]) -> NoReturn:
-    plain = name.lower().replace("-", "_")
-    if similar := closest_name(plain, [*NAMES, *_OTHER_NAMES]):
-        meant = _OTHER_NAMES.get(similar, similar)
-        raise ConfigError(f"{what} is not a setting", param=plain, hint=f"did you mean {spell(meant)}?")
-    known = ", ".join(NAMES)
-    hint = f"the settings are: {known}"
-    if spell is env_of:
+def _raise_unknown_setting(subject: str, name: str, format_name: Callable[[str], str]) -> NoReturn:
+    normalized_name = name.lower().replace("-", "_")
+    if similar := closest_name(normalized_name, [*NAMES, *_SYNONYMS]):
+        suggestion = _SYNONYMS.get(similar, similar)
+        raise ConfigError(
+            f"{subject} is not a setting", param=normalized_name, hint=f"did you mean {format_name(suggestion)}?"
+        )
+    valid_names = ", ".join(NAMES)
+    hint = f"the settings are: {valid_names}"
+    if format_name is env_of:
         hint += ". A variable that holds a secret may have any name with SECRET in it"
-    raise ConfigError(f"{what} is not a setting", param=plain, hint=hint)
+    raise ConfigError(f"{subject} is not a setting", param=normalized_name, hint=hint)
 
 
 # --- values -----------------------------------------------------------------------------------------
 
 
-def _read(name: str, raw: Any, layer: _Layer) -> Any:
+def _parse_setting(name: str, raw: Any, layer: _Layer) -> Any:
     with errors_at(layer.where(name), param=name, kind=ConfigError):
         try:
             return READERS[name](raw, layer.text)

@@ -43,14 +43,14 @@ _HEADERS: Final = {
 def guarded(send: Send) -> Send:
     """Wrap ``send`` to add the security headers that a response does not set itself."""
 
-    async def sending(message: Message) -> None:
+    async def send_with_headers(message: Message) -> None:
         if message["type"] == "http.response.start":
             headers = MutableHeaders(scope=message)
             for name, value in _HEADERS.items():
                 headers.setdefault(name, value)
         await send(message)
 
-    return sending
+    return send_with_headers
 
 
 class Access:
@@ -58,7 +58,7 @@ class Access:
 
     def __init__(self, app: Redrive, resolve_actor: ResolveActor | None, origin: str | None) -> None:
         self._app = app
-        self._resolve = resolve_actor
+        self._resolve_actor = resolve_actor
         self.origin = origin
         self._failures: Counter[str] = Counter()
         self._minute = 0
@@ -67,7 +67,7 @@ class Access:
     @property
     def guests(self) -> bool:
         """Whether the host application authenticates users."""
-        return self._resolve is not None
+        return self._resolve_actor is not None
 
     @property
     def cookie(self) -> str:
@@ -77,8 +77,8 @@ class Access:
 
     async def actor(self, request: Request) -> Actor | None:
         """Return the authenticated user, or None."""
-        if self._resolve is not None:
-            return await resolved(self._resolve, request)
+        if self._resolve_actor is not None:
+            return await resolved(self._resolve_actor, request)
         secret = request.cookies.get(self.cookie)
         if secret is None:
             return None
@@ -95,9 +95,11 @@ class Access:
         """Reject a cross-site POST with :class:`Forbidden` and record it in the audit log."""
         if from_own_page(request.headers, self.origin):
             return
-        sent = request.headers.get("origin", "")
-        why = "request from another site" + (f" ({sent[:200]})" if sent and sent.isprintable() else "")
-        await self.put_on_record(await self.actor(request), doing, why)
+        request_origin = request.headers.get("origin", "")
+        reason = "request from another site" + (
+            f" ({request_origin[:200]})" if request_origin and request_origin.isprintable() else ""
+        )
+        await self.put_on_record(await self.actor(request), doing, reason)
         raise Forbidden(
             "requests from another site are not allowed", param="origin", hint="submit the form in the console"
         )

@@ -15,7 +15,7 @@ from starlette.types import Receive, Scope, Send
 from redrive.auth.denials import DenialRecorder
 from redrive.auth.resolver import ResolveActor
 from redrive.config.recovery import with_file_rules
-from redrive.console import error_page as failing
+from redrive.console import error_page
 from redrive.console.access import TOKEN, Access, guarded, read_form
 from redrive.console.background_queries import BackgroundQueries
 from redrive.console.metrics import MetricsEndpoint
@@ -28,6 +28,7 @@ from redrive.console.pages import (
     destinations,
     errors,
     home,
+    legend,
     pauses,
     plan,
     queues,
@@ -39,7 +40,6 @@ from redrive.console.pages import (
     sweeps,
     workers,
 )
-from redrive.console.pages import legend as signs
 from redrive.console.request_context import SEEN, THEME, THEMES, RequestContext, UserContext, assets
 from redrive.domain.actor import Actor, Role, permit
 from redrive.errors import Forbidden, LedgerError, NotFound, RedriveError, Unauthenticated
@@ -76,7 +76,7 @@ PAGES: Final[Mapping[str, Page]] = {
     "/destinations/{id:path}/remove": removal.show,
     "/destinations/{id:path}": destinations.show,
     "/errors": errors.listed,
-    "/help": signs.show,
+    "/help": legend.show,
     "/pauses": pauses.listed,
     "/redrives": redrives.listed,
     "/redrives/new": plan.new,
@@ -125,10 +125,10 @@ ACTIONS: Final[Mapping[str, Action]] = {
 }
 
 
-_AT: Final[Mapping[Page, str]] = {page: path for path, page in PAGES.items()}
+_PAGE_PATHS: Final[Mapping[Page, str]] = {page: path for path, page in PAGES.items()}
 OF_EVENTS: Final[frozenset[Page]] = frozenset(
     {
-        *(deliveries.search, deliveries.hold, deliveries.release, redrive.download, signs.show, pauses.listed),
+        *(deliveries.search, deliveries.hold, deliveries.release, redrive.download, legend.show, pauses.listed),
         *(delivery.show, delivery.download, delivery.settle, delivery.hold, delivery.release, delivery.cancel),
         *(delivery.payload, delivery.result, errors.listed),
         *(bulk.choose, bulk.preview_retry, bulk.retry, bulk.preview_cancel, bulk.cancel),
@@ -169,18 +169,20 @@ class Console:
         self._app = app
         self._access = Access(app, resolve_actor, origin)
         self._refusals = DenialRecorder(app)
-        self._late = BackgroundQueries()
+        self._background_queries = BackgroundQueries()
         routes = [
-            Route("/static/{name}", self._asset),
+            Route("/static/{name}", self._serve_asset),
             Route("/sign-in", self._sign_in_page, methods=["GET"]),
             Route("/sign-in", self._sign_in, methods=["POST"]),
             Route("/sign-in/{link}", self._follow_link, methods=["GET"]),
             Route("/sign-out", self._sign_out, methods=["POST"]),
-            Route("/theme", self._theme, methods=["POST"]),
+            Route("/theme", self._cycle_theme, methods=["POST"]),
             Route("/metrics", MetricsEndpoint(app, self._access, self._refusals).answer, methods=["GET"]),
             *(Route(path, self._page_endpoint(page), methods=["GET"]) for path, page in PAGES.items()),
             *(Route(path, self._action_endpoint(action), methods=["POST"]) for path, action in ACTIONS.items()),
-            Route("/{path:path}", self._page_endpoint(_missing), methods=["GET", "POST", "PUT", "PATCH", "DELETE"]),
+            Route(
+                "/{path:path}", self._page_endpoint(_page_not_found), methods=["GET", "POST", "PUT", "PATCH", "DELETE"]
+            ),
         ]
         self._router = Router(routes, redirect_slashes=False)
 
@@ -191,42 +193,46 @@ class Console:
 
     def _page_endpoint(self, page: Page) -> Callable[[Request], Awaitable[Response]]:
         async def endpoint(request: Request) -> Response:
-            return await self._answer(request, page, None)
+            return await self._handle_request(request, page, None)
 
         return endpoint
 
     def _action_endpoint(self, action: Action) -> Callable[[Request], Awaitable[Response]]:
         async def endpoint(request: Request) -> Response:
-            return await self._answer(request, action.act, action)
+            return await self._handle_request(request, action.act, action)
 
         return endpoint
 
-    async def _answer(self, request: Request, page: Page, action: Action | None) -> Response:
-        doing = action.doing if action is not None else "view a page"
-        asked = RequestContext(self._app, request, {}, None if action is None else _form_page(action, request))
+    async def _handle_request(self, request: Request, page: Page, action: Action | None) -> Response:
+        description = action.doing if action is not None else "view a page"
+        context = RequestContext(self._app, request, {}, None if action is None else _form_page_path(action, request))
         try:
             if action is not None:
-                await self._access.check_page(request, doing)
+                await self._access.check_page(request, description)
             actor = await self._access.actor(request)
             if actor is None and self._access.guests:
-                await self._access.put_on_record(None, doing, "not signed in")
+                await self._access.put_on_record(None, description, "not signed in")
                 raise Forbidden("you are not signed in", hint="sign in first")
             form = dict(await read_form(request)) if action is not None else {}
         except RedriveError as exc:
-            return await run_in_threadpool(_refused, asked, exc)
-        secret, asked.form = form.pop(TOKEN, ""), form
+            return await run_in_threadpool(_error_response, context, exc)
+        secret, context.form = form.pop(TOKEN, ""), form
         if actor is not None:
-            return await self._visited(asked, actor, page, action)
+            return await self._handle_authenticated(context, actor, page, action)
         if action is not None:
-            return await self._offer_resubmit(asked, action, secret.strip())
-        return RedirectResponse(asked.href("/sign-in", next=asked.here if asked.here != "/" else None), 303)
+            return await self._offer_resubmit(context, action, secret.strip())
+        return RedirectResponse(context.href("/sign-in", next=context.here if context.here != "/" else None), 303)
 
-    async def _visited(self, asked: RequestContext, actor: Actor, page: Page, action: Action | None) -> Response:
+    async def _handle_authenticated(
+        self, context: RequestContext, actor: Actor, page: Page, action: Action | None
+    ) -> Response:
         access = self._access
-        visit = UserContext(asked, actor, self._refusals, self._late, guest=access.guests, origin=access.origin)
+        visit = UserContext(
+            context, actor, self._refusals, self._background_queries, guest=access.guests, origin=access.origin
+        )
         return await run_in_threadpool(_run_view, visit, page, action)
 
-    async def _offer_resubmit(self, asked: RequestContext, action: Action, secret: str) -> Response:
+    async def _offer_resubmit(self, context: RequestContext, action: Action, secret: str) -> Response:
         """Handle a form posted without a session, usually because the session expired.
 
         The response says that the action was not performed and offers to sign in and resubmit. The input is kept only
@@ -234,86 +240,86 @@ class Console:
         """
         if secret:
             try:
-                session = await run_in_threadpool(self._access.sign_in, asked.request, secret)
+                session = await run_in_threadpool(self._access.sign_in, context.request, secret)
                 actor = await run_in_threadpool(self._access.holder, session)
             except RedriveError as exc:
-                asked.error = exc
+                context.error = exc
             else:
-                response = await self._visited(asked, actor, action.act, action)
-                self._access.open_session(asked.request, response, session)
+                response = await self._handle_authenticated(context, actor, action.act, action)
+                self._access.open_session(context.request, response, session)
                 return response
-        return await run_in_threadpool(asked.render, "not-done.html", status=401, doing=action.doing, seen=SEEN)
+        return await run_in_threadpool(context.render, "not-done.html", status=401, doing=action.doing, seen=SEEN)
 
-    async def _asset(self, request: Request) -> Response:
-        found = assets().get(request.path_params["name"])
-        if found is None:
+    async def _serve_asset(self, request: Request) -> Response:
+        asset = assets().get(request.path_params["name"])
+        if asset is None:
             return Response(status_code=404)
-        kept = {"cache-control": f"public, max-age={_YEAR_S}, immutable"}
-        return Response(found[1], media_type=found[0], headers=kept)
+        cache_headers = {"cache-control": f"public, max-age={_YEAR_S}, immutable"}
+        return Response(asset[1], media_type=asset[0], headers=cache_headers)
 
     # --- signing in and out --------------------------------------------------------------------------
 
     async def _sign_in_page(self, request: Request) -> Response:
-        asked = RequestContext(self._app, request, {})
-        return await run_in_threadpool(asked.render, "sign-in.html", next=asked.given("next"))
+        context = RequestContext(self._app, request, {})
+        return await run_in_threadpool(context.render, "sign-in.html", next=context.given("next"))
 
     async def _sign_in(self, request: Request) -> Response:
-        asked = RequestContext(self._app, request, {})
+        context = RequestContext(self._app, request, {})
         try:
             await self._access.check_page(request, "sign in")
             form = await read_form(request)
             secret = await run_in_threadpool(self._access.sign_in, request, form.get("token", "").strip())
         except RedriveError as exc:
-            asked.error = exc
-            return await run_in_threadpool(asked.render, "sign-in.html", next=asked.given("next"))
-        response = RedirectResponse(asked.back(form.get("next")), 303)
+            context.error = exc
+            return await run_in_threadpool(context.render, "sign-in.html", next=context.given("next"))
+        response = RedirectResponse(context.back(form.get("next")), 303)
         self._access.open_session(request, response, secret)
         return response
 
     async def _follow_link(self, request: Request) -> Response:
         """Sign in with a one-time link, and respond with a page that forwards to the overview."""
-        asked = RequestContext(self._app, request, {})
+        context = RequestContext(self._app, request, {})
         if request.method == "HEAD":  # link checkers must not consume the link
             return Response()
         try:
             secret = await run_in_threadpool(self._access.sign_in, request, request.path_params["link"])
         except RedriveError as exc:
-            asked.error = exc
-            return await run_in_threadpool(asked.render, "sign-in.html", next=None)
-        response = await run_in_threadpool(asked.render, "signed-in.html")
+            context.error = exc
+            return await run_in_threadpool(context.render, "sign-in.html", next=None)
+        response = await run_in_threadpool(context.render, "signed-in.html")
         self._access.open_session(request, response, secret)
         return response
 
     async def _sign_out(self, request: Request) -> Response:
-        asked = RequestContext(self._app, request, {})
-        response = RedirectResponse(asked.href("/sign-in"), 303)
+        context = RequestContext(self._app, request, {})
+        response = RedirectResponse(context.href("/sign-in"), 303)
         try:
             await self._access.check_page(request, "sign out")
             if secret := request.cookies.get(self._access.cookie):
                 await run_in_threadpool(self._app.tokens.sign_out, secret)
         except RedriveError as exc:
-            return await run_in_threadpool(_refused, asked, exc)
+            return await run_in_threadpool(_error_response, context, exc)
         self._access.remember(request, response, self._access.cookie, "", 0)
         return response
 
-    async def _theme(self, request: Request) -> Response:
+    async def _cycle_theme(self, request: Request) -> Response:
         """Cycle through the light, dark and system themes."""
-        asked = RequestContext(self._app, request, {})
+        context = RequestContext(self._app, request, {})
         try:
             await self._access.check_page(request, "change the theme")
             form = await read_form(request)
         except RedriveError as exc:
-            return await run_in_threadpool(_refused, asked, exc)
-        follows = dict(zip(("", *THEMES), (*THEMES, ""), strict=True))
-        response = RedirectResponse(asked.back(form.get("back")), 303)
-        chosen = follows.get(request.cookies.get(THEME, ""), "")
-        self._access.remember(request, response, THEME, chosen, _YEAR_S)
+            return await run_in_threadpool(_error_response, context, exc)
+        next_themes = dict(zip(("", *THEMES), (*THEMES, ""), strict=True))
+        response = RedirectResponse(context.back(form.get("back")), 303)
+        theme = next_themes.get(request.cookies.get(THEME, ""), "")
+        self._access.remember(request, response, THEME, theme, _YEAR_S)
         return response
 
 
-def _form_page(action: Action, request: Request) -> str:
+def _form_page_path(action: Action, request: Request) -> str:
     """Return the relative path of the page that contains the action's form."""
-    return re.sub(r"{(\w+)[^}]*}", lambda name: str(request.path_params[name[1]]), _AT[action.page])
+    return re.sub(r"{(\w+)[^}]*}", lambda match: str(request.path_params[match[1]]), _PAGE_PATHS[action.page])
 
 
 def _run_view(visit: UserContext, page: Page, action: Action | None) -> Response:
@@ -327,7 +333,7 @@ def _run_view(visit: UserContext, page: Page, action: Action | None) -> Response
             if visit.event_types is not None and page not in OF_EVENTS:
                 if page is home.show:
                     return visit.go("/deliveries")
-                if page is not _missing:
+                if page is not _page_not_found:
                     raise Forbidden(
                         f"this page covers all event types, but you can see only {', '.join(visit.event_types)}"
                     )
@@ -335,39 +341,39 @@ def _run_view(visit: UserContext, page: Page, action: Action | None) -> Response
         except Forbidden as exc:
             entry = _audit_denial(visit, exc, action)
             if action is None or exc.param not in visit.form:
-                return _denied(visit, exc, action, entry)
+                return _permission_denied_page(visit, exc, action, entry)
             visit.error = exc  # the user can correct this field
             return action.page(visit)
         except (LedgerError, NotFound):
             raise
         except RedriveError as exc:
             if action is None:
-                return _refused(visit, exc)
+                return _error_response(visit, exc)
             visit.error = exc
             return action.page(visit)
     except RedriveError as exc:
         visit.error = None
-        return _refused(visit, exc)
+        return _error_response(visit, exc)
     except Exception as exc:
-        return failing.defect(visit, exc, posted=action is not None)
+        return error_page.defect(visit, exc, posted=action is not None)
 
 
-def _doing(action: Action | None) -> str:
+def _action_description(action: Action | None) -> str:
     return action.doing if action is not None else "view this page"
 
 
 def _audit_denial(visit: UserContext, exc: Forbidden, action: Action | None) -> int | None:
     """Record a permission denial in the audit log and return its entry number."""
     target = visit.request.path_params.get("id")
-    return visit.refusals.tell(visit.actor, f"{_doing(action)} {target or ''}".strip()[:200], exc.message)
+    return visit.refusals.tell(visit.actor, f"{_action_description(action)} {target or ''}".strip()[:200], exc.message)
 
 
-def _denied(visit: UserContext, exc: Forbidden, action: Action | None, entry: int | None) -> Response:
+def _permission_denied_page(visit: UserContext, exc: Forbidden, action: Action | None, entry: int | None) -> Response:
     response = visit.page(
         "denied.html",
         "",
         "Permission denied",
-        doing=_doing(action),
+        doing=_action_description(action),
         why=exc,
         back=visit.came_from if action is None else visit.back(visit.here),
         entry=entry if visit.actor.is_unrestricted else None,
@@ -376,11 +382,11 @@ def _denied(visit: UserContext, exc: Forbidden, action: Action | None, entry: in
     return response
 
 
-def _refused(asked: RequestContext, exc: RedriveError) -> Response:
+def _error_response(context: RequestContext, exc: RedriveError) -> Response:
     if isinstance(exc, Unauthenticated):
-        return RedirectResponse(asked.href("/sign-in"), 303)
-    return failing.refused(asked, exc)
+        return RedirectResponse(context.href("/sign-in"), 303)
+    return error_page.refused(context, exc)
 
 
-def _missing(visit: UserContext) -> Response:
+def _page_not_found(visit: UserContext) -> Response:
     raise NotFound("page not found")

@@ -16,12 +16,12 @@ QUICK: Final = 3_000
 """Maximum number of deliveries inspected or planned during a request. Larger selections run in the background."""
 GOOD_S: Final = 600.0
 """Seconds for which a background result is reused."""
-_PER_SECOND: Final = 8_000
+_ROWS_PER_SECOND: Final = 8_000
 """Approximate number of deliveries inspected per second."""
 _MAX_PREVIEWS: Final = 2
 """Maximum number of concurrent previews. Each uses a ledger connection and competes with requests for CPU."""
 _MAX_CACHED: Final = 200
-_SWITCH_S: Final = 0.0005
+_SWITCH_INTERVAL_S: Final = 0.0005
 """GIL switch interval while a task runs.
 
 A page makes many short queries and waits for the GIL after each. At Python's default of 5 ms, those waits would
@@ -31,7 +31,7 @@ dominate its response time.
 
 def takes_us(many: int) -> int:
     """Estimate the time to inspect ``many`` deliveries, in microseconds."""
-    return (many // _PER_SECOND + 1) * 1_000_000
+    return (many // _ROWS_PER_SECOND + 1) * 1_000_000
 
 
 class BackgroundQuery:
@@ -40,7 +40,7 @@ class BackgroundQuery:
     def __init__(self, about: Any) -> None:
         self.about = about
         self._future: Future[Any] = Future()
-        self._ended = 0.0
+        self._finished_at = 0.0
 
     @property
     def done(self) -> bool:
@@ -50,7 +50,7 @@ class BackgroundQuery:
     @property
     def age_s(self) -> float:
         """Seconds since the task finished, or 0 if it has not."""
-        return time.monotonic() - self._ended if self.done else 0.0
+        return time.monotonic() - self._finished_at if self.done else 0.0
 
     @property
     def failed(self) -> bool:
@@ -70,13 +70,13 @@ class BackgroundQuery:
     def run(self, do: Callable[[], Any]) -> None:
         """Run the task in the calling thread."""
         try:
-            found = do()
+            result = do()
         except BaseException as exc:
-            self._ended = time.monotonic()
+            self._finished_at = time.monotonic()
             self._future.set_exception(exc)
         else:
-            self._ended = time.monotonic()
-            self._future.set_result(found)
+            self._finished_at = time.monotonic()
+            self._future.set_result(result)
 
 
 class BackgroundQueries:
@@ -86,13 +86,13 @@ class BackgroundQueries:
         self._previews = DaemonExecutor(_MAX_PREVIEWS, "redrive-console-looks")
         self._writes = DaemonExecutor(1, "redrive-console-decisions")
         self._lock = threading.Lock()
-        self._known: dict[Hashable, BackgroundQuery] = {}
-        self._busy = 0
+        self._tasks: dict[Hashable, BackgroundQuery] = {}
+        self._running_count = 0
         self._saved_interval_s = 0.0
 
     def find(self, name: Hashable) -> BackgroundQuery | None:
         """Return the newest task with this name, running or finished."""
-        return self._known.get(name)
+        return self._tasks.get(name)
 
     def begin(
         self,
@@ -116,33 +116,35 @@ class BackgroundQueries:
                 them.
         """
         with self._lock:
-            found = self._known.get(names[0])
-            if found is not None and (not found.done or (found.age_s < good_s and not found.failed)):
-                return found
-            made = BackgroundQuery(about)
+            existing_task = self._tasks.get(names[0])
+            if existing_task is not None and (
+                not existing_task.done or (existing_task.age_s < good_s and not existing_task.failed)
+            ):
+                return existing_task
+            new_task = BackgroundQuery(about)
             if beside:  # submit before registering, so that a task that fails to start never appears to be running
-                (self._writes if decided else self._previews).submit(self._run, made, do)
+                (self._writes if decided else self._previews).submit(self._run, new_task, do)
             for name in names:
-                self._known.pop(name, None)  # move the name to the end of the eviction order
-                self._known[name] = made
-            for name in [name for name, task in self._known.items() if task.done][
-                : max(0, len(self._known) - _MAX_CACHED)
+                self._tasks.pop(name, None)  # move the name to the end of the eviction order
+                self._tasks[name] = new_task
+            for name in [name for name, task in self._tasks.items() if task.done][
+                : max(0, len(self._tasks) - _MAX_CACHED)
             ]:
-                del self._known[name]
+                del self._tasks[name]
         if not beside:
-            made.run(do)
-        return made
+            new_task.run(do)
+        return new_task
 
-    def _run(self, task: BackgroundQuery, do: Callable[[], Any]) -> None:
+    def _run(self, task: BackgroundQuery, function: Callable[[], Any]) -> None:
         with self._lock:
-            if not self._busy:
+            if not self._running_count:
                 self._saved_interval_s = sys.getswitchinterval()
-                sys.setswitchinterval(min(self._saved_interval_s, _SWITCH_S))
-            self._busy += 1
+                sys.setswitchinterval(min(self._saved_interval_s, _SWITCH_INTERVAL_S))
+            self._running_count += 1
         try:
-            task.run(do)
+            task.run(function)
         finally:
             with self._lock:
-                self._busy -= 1
-                if not self._busy:
+                self._running_count -= 1
+                if not self._running_count:
                     sys.setswitchinterval(self._saved_interval_s)

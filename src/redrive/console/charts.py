@@ -83,24 +83,26 @@ def steps(curve: Curve, cap: int | None) -> StepChart:
 
 def bars(slices: Sequence[TimeBucket], now: int, mark_at: int | None = None, planned: int = 0) -> BarChart:
     """Build a bar chart, with an optional marker at ``mark_at`` and a line at ``planned`` attempts per bar."""
-    most = max([planned, *(one.succeeded + one.failed + one.in_doubt for one in slices)])
+    max_count = max([planned, *(bucket.succeeded + bucket.failed + bucket.in_doubt for bucket in slices)])
     paths: list[list[str]] = [[], [], []]
-    for index, one in enumerate(slices):
+    for index, bucket in enumerate(slices):
         top = 100.0
-        for path, count in zip(paths, (one.succeeded, one.in_doubt, one.failed), strict=True):
-            height = 100 * count / max(most, 1)
+        for path, count in zip(paths, (bucket.succeeded, bucket.in_doubt, bucket.failed), strict=True):
+            height = 100 * count / max(max_count, 1)
             if count:
                 path.append(f"M{index}.1 {top:.4g}v-{height:.4g}h.8v{height:.4g}z")
             top -= height
-    good, unsure, bad = map("".join, paths)
-    begin, span = slices[0].at, max(1, now - slices[0].at)
-    mark = None if mark_at is None or mark_at <= begin else round(100 * (mark_at - begin) / span, 1)
-    axis = tuple(_short(begin + span * third // 3, now, precise=span < _PRECISE_US) for third in range(4))
-    line = 100 - 100 * planned / most if planned else None
-    return BarChart(len(slices), most, good, bad, unsure, axis, span // len(slices), mark, line)
+    succeeded_path, unknown_path, failed_path = map("".join, paths)
+    start, span_us = slices[0].at, max(1, now - slices[0].at)
+    mark = None if mark_at is None or mark_at <= start else round(100 * (mark_at - start) / span_us, 1)
+    axis = tuple(_axis_label(start + span_us * third // 3, now, precise=span_us < _PRECISE_US) for third in range(4))
+    line = 100 - 100 * planned / max_count if planned else None
+    return BarChart(
+        len(slices), max_count, succeeded_path, failed_path, unknown_path, axis, span_us // len(slices), mark, line
+    )
 
 
-def _short(at: int, now: int, *, precise: bool) -> str:
+def _axis_label(at: int, now: int, *, precise: bool) -> str:
     text = clock(at, now)
     if precise:
         return text
@@ -109,45 +111,52 @@ def _short(at: int, now: int, *, precise: bool) -> str:
 
 def pace(went_out: Sequence[tuple[int, bool]], since: int, now: int, rate: Rate) -> BarChart:
     """Chart the deliveries replayed per 10 seconds against the planned rate."""
-    begin = max(since, now - _MAX_BARS * _BAR_US)
-    count = max(_MIN_BARS, -(-(now - begin) // _BAR_US))
-    parts = [[0, 0] for _ in range(count)]
+    start = max(since, now - _MAX_BARS * _BAR_US)
+    bar_count = max(_MIN_BARS, -(-(now - start) // _BAR_US))
+    counts = [[0, 0] for _ in range(bar_count)]
     for at, failed in went_out:
-        if at >= begin:
-            parts[min((at - begin) // _BAR_US, count - 1)][failed] += 1
-    slices = [TimeBucket(begin + index * _BAR_US, good, bad, 0, None, None) for index, (good, bad) in enumerate(parts)]
-    return bars(slices, begin + count * _BAR_US, planned=round(rate.per_second * _BAR_US / 1_000_000))
+        if at >= start:
+            counts[min((at - start) // _BAR_US, bar_count - 1)][failed] += 1
+    slices = [
+        TimeBucket(start + index * _BAR_US, successes, failures, 0, None, None)
+        for index, (successes, failures) in enumerate(counts)
+    ]
+    return bars(slices, start + bar_count * _BAR_US, planned=round(rate.per_second * _BAR_US / 1_000_000))
 
 
 def lines(slices: Sequence[TimeBucket]) -> LineChart | None:
     """Build the duration chart, or return None if there were no attempts."""
-    most = max((one.most_us for one in slices if one.most_us is not None), default=None)
-    if not most:
+    max_us = max((bucket.most_us for bucket in slices if bucket.most_us is not None), default=None)
+    if not max_us:
         return None
 
     def points(name: str) -> str:
-        found = [(index, getattr(one, name)) for index, one in enumerate(slices)]
-        shown = [(index, f"{100 - 80 * us / most:.4g}") for index, us in found if us is not None]
-        if len(shown) == 1:  # a line needs two points
-            return f"{shown[0][0]},{shown[0][1]} {shown[0][0] + 1},{shown[0][1]}"
-        return " ".join(f"{index}.5,{height}" for index, height in shown)
+        durations = [(index, getattr(bucket, name)) for index, bucket in enumerate(slices)]
+        coordinates = [
+            (index, f"{100 - 80 * duration_us / max_us:.4g}")
+            for index, duration_us in durations
+            if duration_us is not None
+        ]
+        if len(coordinates) == 1:  # a line needs two points
+            return f"{coordinates[0][0]},{coordinates[0][1]} {coordinates[0][0] + 1},{coordinates[0][1]}"
+        return " ".join(f"{index}.5,{height}" for index, height in coordinates)
 
-    return LineChart(len(slices), most, points("median_us"), points("most_us"))
+    return LineChart(len(slices), max_us, points("median_us"), points("most_us"))
 
 
 def portions(progress: ReplayProgress) -> list[tuple[str, float, float]]:
     """Return the segments of a replay's progress bar as (CSS class, start, width), in percent."""
-    parts = {
+    counts = {
         "f-ok": progress.delivered,
         "f-run": progress.under_way,
         "f-bad": progress.failed,
         "f-skip": progress.skipped,
         "f-rest": progress.to_go,
     }
-    found, begin = [], 0.0
-    for name, count in parts.items():
+    segments, start = [], 0.0
+    for css_class, count in counts.items():
         width = 100 * count / max(progress.selected, 1)
         if count:
-            found.append((name, round(begin, 2), round(width, 2)))
-        begin += width
-    return found
+            segments.append((css_class, round(start, 2), round(width, 2)))
+        start += width
+    return segments

@@ -20,9 +20,9 @@ _TITLE = "Error"
 def refused(asked: RequestContext, failure: RedriveError) -> Response:
     """Render the page for an expected error, such as a missing object or a ledger outage."""
     if isinstance(failure, LedgerError):
-        number = secrets.token_hex(6)
-        _log.warning("request %s: %s", number, failure.message)
-        return _bare(asked, failure.http_status, failure=failure, number=number, posted=False)
+        request_id = secrets.token_hex(6)
+        _log.warning("request %s: %s", request_id, failure.message)
+        return _render_without_ledger(asked, failure.http_status, failure=failure, number=request_id, posted=False)
     if isinstance(asked, UserContext):
         with contextlib.suppress(LedgerError):  # the ledger may have failed since the original error
             response = asked.page("error.html", "", _TITLE, framed=True, failure=failure, ledger=False)
@@ -33,19 +33,19 @@ def refused(asked: RequestContext, failure: RedriveError) -> Response:
 
 def defect(visit: UserContext, exc: Exception, *, posted: bool) -> Response:
     """Log an unexpected exception and render a 500 page with the log entry's request ID."""
-    number = secrets.token_hex(6)
-    _log.exception("request %s: unexpected %s", number, type(exc).__name__)
-    return _bare(visit, 500, failure=None, number=number, posted=posted)
+    request_id = secrets.token_hex(6)
+    _log.exception("request %s: unexpected %s", request_id, type(exc).__name__)
+    return _render_without_ledger(visit, 500, failure=None, number=request_id, posted=posted)
 
 
-def _bare(asked: RequestContext, status: int, **facts: object) -> Response:
+def _render_without_ledger(context: RequestContext, status: int, **extra_variables: object) -> Response:
     """Render an error page without querying the ledger. Signed-in users still get the navigation."""
-    asked.error = None
-    known = {"ledger": True, "framed": isinstance(asked, UserContext), "operator": True, **facts}
-    if isinstance(asked, UserContext):
-        known |= {"nav": "", "title": _TITLE, "state": "", "pauses": (), "going_out": (), "now": _now(asked)}
-        known |= {"actor": asked.actor, "guest": asked.guest, "operator": asked.may(Role.OPERATOR)}
-    return asked.render("error.html", status=status, **known)
+    context.error = None
+    variables = {"ledger": True, "framed": isinstance(context, UserContext), "operator": True, **extra_variables}
+    if isinstance(context, UserContext):
+        variables |= {"nav": "", "title": _TITLE, "state": "", "pauses": (), "going_out": (), "now": _now(context)}
+        variables |= {"actor": context.actor, "guest": context.guest, "operator": context.may(Role.OPERATOR)}
+    return context.render("error.html", status=status, **variables)
 
 
 def _now(visit: UserContext) -> int:

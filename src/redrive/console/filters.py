@@ -21,12 +21,17 @@ from redrive.ledger.times import iso
 WINDOWS: Final[Mapping[str, str]] = {"1h": "last hour", "3h": "last 3 h", "24h": "last 24 h", "7d": "last 7 days"}
 DOUBTS: Final[Mapping[str, str]] = {"1": "possible effect", "0": "known"}
 CATEGORIES: Final = tuple(category.value for category in Category)
-_RENAMED: Final = {"event_type": "event", "ambiguous": "doubt"}
-_PARAMETERS: Final = {_RENAMED.get(one.name, one.name): one for one in PARAMETERS}
+_QUERY_NAMES: Final = {"event_type": "event", "ambiguous": "doubt"}
+_PARAMETERS: Final = {_QUERY_NAMES.get(parameter.name, parameter.name): parameter for parameter in PARAMETERS}
 """The filter parameters by their names in console URLs."""
-_PROMINENT: Final = ("tenant", "destination", "category", "since", "doubt")
+_MAIN_FILTERS: Final = ("tenant", "destination", "category", "since", "doubt")
 """Parameters that the templates lay out themselves. The others appear under "More filters"."""
-_EXPRESSIBLE: Final = {*(one.field for one in PARAMETERS), "state", "doubts_settled", "generations"}
+_URL_EXPRESSIBLE_FIELDS: Final = {
+    *(parameter.field for parameter in PARAMETERS),
+    "state",
+    "doubts_settled",
+    "generations",
+}
 """Selection fields that a URL can express, that are constant, or that each plan sets again."""
 Filters = TypeVar("Filters", DeadLetterFilter, DeliveryFilter)
 
@@ -38,56 +43,56 @@ def past(asked: RequestContext, name: str, now: int) -> int | None:
 
 def between(asked: RequestContext) -> dict[str, str] | None:
     """Convert a form's custom time range to ``since`` and ``until`` parameters. Return None if it is empty."""
-    ends = {"since": asked.given("from"), "until": asked.given("to")}
-    found = {name: text for name, text in ends.items() if text is not None}
-    return {name: text if text.endswith("Z") else f"{text}Z" for name, text in found.items()} or None
+    bounds = {"since": asked.given("from"), "until": asked.given("to")}
+    set_bounds = {name: text for name, text in bounds.items() if text is not None}
+    return {name: text if text.endswith("Z") else f"{text}Z" for name, text in set_bounds.items()} or None
 
 
 def check_posted(visit: UserContext) -> None:
     """Raise :class:`InvalidInput` for an empty filter value in a bulk action, where it would select everything."""
-    posted = {**visit.request.query_params, **visit.form}
-    refuse_empty({name: posted.get(name) for name in (*_PARAMETERS, "delivery")})
+    values = {**visit.request.query_params, **visit.form}
+    refuse_empty({name: values.get(name) for name in (*_PARAMETERS, "delivery")})
 
 
-def _read(visit: UserContext, name: str) -> Any:
+def _parse_parameter(visit: UserContext, name: str) -> Any:
     """Parse one filter parameter. Return None if it is not set."""
-    one, text = _PARAMETERS[name], visit.given(name)
+    parameter, text = _PARAMETERS[name], visit.given(name)
     if text is None:
         return None
     if name == "redrive":
         return visit.app.plans.show(text, actor=visit.actor).id
-    if one.kind is datetime:
+    if parameter.kind is datetime:
         return read_past(text, visit.now, name)
-    if one.kind is bool:
+    if parameter.kind is bool:
         return text != "0"
-    if one.kind is int:
-        if not (text.isdecimal() and len(text) < 19 and int(text) <= one.maximum):
-            raise InvalidInput(f"{name} must be a whole number from 0 to {one.maximum:,}", param=name)
+    if parameter.kind is int:
+        if not (text.isdecimal() and len(text) < 19 and int(text) <= parameter.maximum):
+            raise InvalidInput(f"{name} must be a whole number from 0 to {parameter.maximum:,}", param=name)
         return int(text)
     return NO_DESTINATION if (name, text) == ("destination", NOWHERE) else text
 
 
 def destination(visit: UserContext) -> str | None:
     """Return the destination filter, if set."""
-    value: str | None = _read(visit, "destination")
+    value: str | None = _parse_parameter(visit, "destination")
     return value
 
 
 def redrive(visit: UserContext) -> str | None:
     """Return the replay ID filter, if set, after checking access to the replay."""
-    value: str | None = _read(visit, "redrive")
+    value: str | None = _parse_parameter(visit, "redrive")
     return value
 
 
 def doubt(visit: UserContext) -> bool | None:
     """Return the ambiguous outcome filter, if set."""
-    value: bool | None = _read(visit, "doubt")
+    value: bool | None = _parse_parameter(visit, "doubt")
     return value
 
 
 def common(visit: UserContext) -> dict[str, Any]:
     """Return the filter arguments shared by deliveries and dead letters, limited to what the user may see."""
-    values = {one.field: _read(visit, name) for name, one in _PARAMETERS.items()}
+    values = {parameter.field: _parse_parameter(visit, name) for name, parameter in _PARAMETERS.items()}
     return {**values, "tenant": visit.tenant, "event_types": visit.event_types}
 
 
@@ -101,31 +106,35 @@ def delivery_ids(visit: UserContext) -> tuple[str, ...] | None:
     text = visit.given("delivery")
     if text is None:
         return None
-    return tuple(visit.app.operations.show(one, actor=visit.actor).id for one in text.split(","))
+    return tuple(visit.app.operations.show(delivery_id, actor=visit.actor).id for delivery_id in text.split(","))
 
 
 def more_fields() -> list[dict[str, Any]]:
     """Describe the form fields under "More filters"."""
-    found = []
-    for name, one in _PARAMETERS.items():
-        choices = [(item.value, item.value) for item in one.kind] if issubclass(one.kind, Enum) else []
-        choices = [("1", "yes"), ("0", "no")] if one.kind is bool else choices
-        example = "3h or 2026-08-21T03:00Z" if one.kind is datetime else None
-        if name not in _PROMINENT:
-            found.append({"name": name, "label": one.label, "choices": choices, "example": example})
-    return found
+    fields = []
+    for name, parameter in _PARAMETERS.items():
+        choices = (
+            [(member.value, member.value) for member in parameter.kind] if issubclass(parameter.kind, Enum) else []
+        )
+        choices = [("1", "yes"), ("0", "no")] if parameter.kind is bool else choices
+        example = "3h or 2026-08-21T03:00Z" if parameter.kind is datetime else None
+        if name not in _MAIN_FILTERS:
+            fields.append({"name": name, "label": parameter.label, "choices": choices, "example": example})
+    return fields
 
 
 def absolute_times(filters: DeadLetterFilter | DeliveryFilter) -> dict[str, str]:
     """Return a filter's times as query parameters, so that an age such as ``3h`` stops moving."""
-    times = {name: getattr(filters, one.field) for name, one in _PARAMETERS.items() if one.kind is datetime}
+    times = {
+        name: getattr(filters, parameter.field) for name, parameter in _PARAMETERS.items() if parameter.kind is datetime
+    }
     return {name: iso(at) for name, at in times.items() if at is not None}
 
 
 def cli_options(query: Mapping[str, str]) -> list[str]:
     """Convert filter parameters to the equivalent CLI options."""
-    given = [(_PARAMETERS[name], text) for name, text in query.items()]
-    return [one.option(text != "0" if one.kind is bool else text) for one, text in given]
+    pairs = [(_PARAMETERS[name], text) for name, text in query.items()]
+    return [parameter.option(text != "0" if parameter.kind is bool else text) for parameter, text in pairs]
 
 
 def query(visit: UserContext) -> dict[str, str]:
@@ -135,14 +144,20 @@ def query(visit: UserContext) -> dict[str, str]:
 
 def as_query(visit: UserContext, redrive: RedriveView) -> dict[str, str] | None:
     """Convert a replay's selection to query parameters. Return None if a URL cannot express it exactly."""
-    chosen, sample = redrive.selection, redrive.shown.get("sample")
-    if chosen.get("deliveries") == 1 and sample:
+    selection, sample = redrive.selection, redrive.shown.get("sample")
+    if selection.get("deliveries") == 1 and sample:
         return {"delivery": sample[0]}
-    itself = {"event_types": list(visit.event_types or ())}  # implicit in every request by a restricted user
-    if any(value != itself.get(field) for field, value in chosen.items() if field not in _EXPRESSIBLE):
+    implicit_filters = {"event_types": list(visit.event_types or ())}  # implicit in every request by a restricted user
+    if any(
+        value != implicit_filters.get(field)
+        for field, value in selection.items()
+        if field not in _URL_EXPRESSIBLE_FIELDS
+    ):
         return None
-    found = {name: one.encode(chosen[one.field]) for name, one in _PARAMETERS.items() if one.field in chosen}
-    return {name: str(int(value) if isinstance(value, bool) else value) for name, value in found.items()}
+    values = {
+        name: param.encode(selection[param.field]) for name, param in _PARAMETERS.items() if param.field in selection
+    }
+    return {name: str(int(value) if isinstance(value, bool) else value) for name, value in values.items()}
 
 
 def without(filters: Filters, name: str) -> Filters:

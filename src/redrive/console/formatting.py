@@ -141,7 +141,7 @@ def stamp(us: int, now: int) -> str:
 def dated(text: str, now: int) -> str:
     """Shorten the timestamps in a message, omitting today's date."""
     today = iso(now)[:10]
-    return _INSTANT.sub(lambda at: at[2] + at[3] if at[1] == today else f"{at[1]} {at[2]}", text)
+    return _INSTANT.sub(lambda match: match[2] + match[3] if match[1] == today else f"{match[1]} {match[2]}", text)
 
 
 def minute(us: int, now: int) -> str:
@@ -152,10 +152,10 @@ def minute(us: int, now: int) -> str:
 
 def ago(us: int, now: int) -> str:
     """Format a time as ``21 min ago``, ``in 51 s`` or ``just now``."""
-    away = abs(us - now)
-    if away < 1_000_000:
+    distance_us = abs(us - now)
+    if distance_us < 1_000_000:
         return "now" if us > now else "just now"
-    return f"in {distance(away)}" if us > now else f"{distance(away)} ago"
+    return f"in {distance(distance_us)}" if us > now else f"{distance(distance_us)} ago"
 
 
 def tries_again(us: int, now: int) -> str:

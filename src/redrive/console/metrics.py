@@ -31,13 +31,13 @@ class MetricsEndpoint:
     async def answer(self, request: Request) -> Response:
         """Return the metrics or a plain-text error."""
         try:
-            actor = await self._actor(request)
+            actor = await self._authenticate(request)
             return await run_in_threadpool(self._scrape, actor)
         except RedriveError as exc:
-            asked = {"www-authenticate": "Bearer"} if isinstance(exc, Unauthenticated) else None
-            return PlainTextResponse(f"{exc}\n", exc.http_status, asked)
+            headers = {"www-authenticate": "Bearer"} if isinstance(exc, Unauthenticated) else None
+            return PlainTextResponse(f"{exc}\n", exc.http_status, headers)
 
-    async def _actor(self, request: Request) -> Actor:
+    async def _authenticate(self, request: Request) -> Actor:
         scheme, _, secret = request.headers.get("authorization", "").partition(" ")
         if scheme.lower() == "bearer":
             return await run_in_threadpool(self._app.tokens.authenticate, secret.strip())

@@ -14,7 +14,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse
 
 from redrive import __version__
-from redrive.console import formatting as words
+from redrive.console import formatting
 from redrive.domain.actor import Actor, Role, event_types_of, tenants_of
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import RedriveError
@@ -36,7 +36,7 @@ THEME: Final = "redrive_theme"
 THEMES: Final = ("light", "dark")
 SEEN: Final = "seen-"
 """Prefix of the hidden form fields that record the values that the page displayed."""
-_LISTED: Final = 300
+_MAX_LISTED_DESTINATIONS: Final = 300
 """Maximum number of destinations in a filter dropdown. The rest can be found by name."""
 
 
@@ -44,8 +44,8 @@ _LISTED: Final = 300
 def assets() -> dict[str, tuple[str, bytes]]:
     """Load the stylesheet and script with their media types."""
     folder = files("redrive.console") / "static"
-    kinds = {"console.css": "text/css", "console.js": "text/javascript"}
-    return {name: (kind, (folder / name).read_bytes()) for name, kind in kinds.items()}
+    media_types = {"console.css": "text/css", "console.js": "text/javascript"}
+    return {name: (media_type, (folder / name).read_bytes()) for name, media_type in media_types.items()}
 
 
 @cache
@@ -57,16 +57,16 @@ def edition() -> str:
 @cache
 def templates() -> Environment:
     """Return the Jinja environment, with autoescaping enabled."""
-    made = Environment(
+    environment = Environment(
         loader=PackageLoader("redrive.console"),
         autoescape=True,
         undefined=StrictUndefined,
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    made.filters.update(words.FILTERS)
-    made.globals.update(words.FUNCTIONS)
-    return made
+    environment.filters.update(formatting.FILTERS)
+    environment.globals.update(formatting.FUNCTIONS)
+    return environment
 
 
 class RequestContext:
@@ -95,8 +95,8 @@ class RequestContext:
 
     def href(self, path: str, **query: object) -> str:
         """Build a console URL, omitting parameters that are None."""
-        given = self.carried | {name: str(value) for name, value in query.items() if value is not None}
-        return self.base + quote(path) + (f"?{urlencode(given)}" if given else "")
+        params = self.carried | {name: str(value) for name, value in query.items() if value is not None}
+        return self.base + quote(path) + (f"?{urlencode(params)}" if params else "")
 
     @property
     def asked(self) -> str:
@@ -114,16 +114,16 @@ class RequestContext:
 
     def back(self, path: str | None) -> str:
         """Return a safe redirect target: ``path`` if it is a local path, otherwise the overview page."""
-        fine = path is not None and path.startswith("/") and not path.startswith("//") and "\\" not in path
-        return self.base + (path if fine and path is not None and path.isprintable() else "/")
+        is_local = path is not None and path.startswith("/") and not path.startswith("//") and "\\" not in path
+        return self.base + (path if is_local and path is not None and path.isprintable() else "/")
 
     @property
     def came_from(self) -> str | None:
         """The referring console page, if the Referer header names one."""
-        found = urlsplit(self.request.headers.get("referer", ""))
-        if found.netloc != self.request.headers.get("host") or not found.path.startswith(f"{self.base}/"):
+        referrer = urlsplit(self.request.headers.get("referer", ""))
+        if referrer.netloc != self.request.headers.get("host") or not referrer.path.startswith(f"{self.base}/"):
             return None
-        return self.back(found.path.removeprefix(self.base) + (f"?{found.query}" if found.query else ""))
+        return self.back(referrer.path.removeprefix(self.base) + (f"?{referrer.query}" if referrer.query else ""))
 
     def given(self, name: str) -> str | None:
         """Return a form field or else a query parameter. Return None if it is missing or sets no filter."""
@@ -138,7 +138,7 @@ class RequestContext:
     def render(self, template: str, *, status: int = 200, **facts: Any) -> HTMLResponse:
         """Render a template with the common context."""
         theme = self.request.cookies.get(THEME)
-        known = {
+        common_variables = {
             "url": self.href,
             "form": self.form,
             "posted": self.stands is not None,
@@ -152,7 +152,7 @@ class RequestContext:
             "base": self.base,
             "carried": self.carried,
         }
-        text = templates().get_template(template).render({**known, **facts})
+        text = templates().get_template(template).render({**common_variables, **facts})
         return HTMLResponse(text, self.error.http_status if self.error is not None else status)
 
 
@@ -191,10 +191,10 @@ class UserContext(RequestContext):
 
         A tenant-restricted user always views one permitted tenant, so other tenants' data is never read or counted.
         """
-        asked, own = self.given("tenant"), tenants_of(self.actor)
-        if own is None:
-            return asked
-        return asked if asked in own else min(own)
+        requested_tenant, allowed_tenants = self.given("tenant"), tenants_of(self.actor)
+        if allowed_tenants is None:
+            return requested_tenant
+        return requested_tenant if requested_tenant in allowed_tenants else min(allowed_tenants)
 
     def about(self, tenant: str) -> None:
         """Make ``tenant`` the current tenant for this page and its links, if the user is restricted to some tenants."""
@@ -209,8 +209,12 @@ class UserContext(RequestContext):
     @property
     def choices(self) -> list[tuple[str, str]]:
         """Tenant switcher entries as (tenant, URL). Detail pages link to the overview, and lists to themselves."""
-        at = "/" if self.request.path_params else urlsplit(self.here).path
-        return [(one, self.href(at, tenant=one)) for one in sorted(self.actor.tenants or ())] if self.carried else []
+        path = "/" if self.request.path_params else urlsplit(self.here).path
+        return (
+            [(tenant, self.href(path, tenant=tenant)) for tenant in sorted(self.actor.tenants or ())]
+            if self.carried
+            else []
+        )
 
     @property
     def event_types(self) -> tuple[str, ...] | None:
@@ -224,7 +228,7 @@ class UserContext(RequestContext):
 
     def paused(self, destination: str) -> set[str]:
         """Return the IDs of a destination's pauses. Pass them to :meth:`page` as ``told`` to omit their banners."""
-        return {str(one.number) for one in self.pauses if (one.kind, one.name) == ("destination", destination)}
+        return {str(pause.number) for pause in self.pauses if (pause.kind, pause.name) == ("destination", destination)}
 
     def repeats(self, destination: str, since: int) -> int:
         """Count the requests that a destination reported as duplicates of ones that it had already received.
@@ -258,19 +262,19 @@ class UserContext(RequestContext):
         if destination not in self.destinations:
             return destination or "jobs"
         tenant, name = self.destinations[destination]
-        alike = sum(name == other for _, other in self.destinations.values()) > 1
-        return f"{name} of tenant {tenant}" if alike else name
+        is_ambiguous = sum(name == other_name for _, other_name in self.destinations.values()) > 1
+        return f"{name} of tenant {tenant}" if is_ambiguous else name
 
     def whose(self, destination: str) -> list[str]:
         """Return the ``--tenant`` option that identifies a webhook destination, whatever the tenant setting is."""
         if destination not in self.destinations:
             return []
-        return [f"--tenant {words.quoted(self.destinations[destination][0])}"]
+        return [f"--tenant {formatting.quoted(self.destinations[destination][0])}"]
 
     def public(self, path: str) -> str:
         """Return the absolute URL of a console page, for sharing."""
-        here = self.request.url
-        return f"{self.origin or f'{here.scheme}://{here.netloc}'}{self.base}{path}"
+        request_url = self.request.url
+        return f"{self.origin or f'{request_url.scheme}://{request_url.netloc}'}{self.base}{path}"
 
     def may(self, role: Role) -> bool:
         """Return whether the user has at least this role."""
@@ -289,8 +293,11 @@ class UserContext(RequestContext):
         reloads the whole page instead of updating its live regions.
         """
         pauses = [pause for pause in self.pauses if str(pause.number) not in told]
-        going_out = self.app.releases.list_running(actor=self.actor)
-        signs = [*(f"{pause.kind} {pause.name} {pause.paused_at}" for pause in pauses), *(one.id for one in going_out)]
+        running_replays = self.app.releases.list_running(actor=self.actor)
+        state_parts = [
+            *(f"{pause.kind} {pause.name} {pause.paused_at}" for pause in pauses),
+            *(replay.id for replay in running_replays),
+        ]
         return self.render(
             template,
             nav=nav,
@@ -302,14 +309,17 @@ class UserContext(RequestContext):
             called=self.called,
             doubted=self.doubted,
             repeats_at=self.repeats_at,
-            names=[(one, self.called(one)) for one in list(self.destinations)[:_LISTED]],
+            names=[
+                (destination_id, self.called(destination_id))
+                for destination_id in list(self.destinations)[:_MAX_LISTED_DESTINATIONS]
+            ],
             targets=self.targets,
             choices=self.choices,
             looks_at=self.tenant,
             pauses=pauses,
-            going_out=going_out,
+            going_out=running_replays,
             has_queues=bool(self.app.queues),
-            state=" ".join([state, *signs]),
+            state=" ".join([state, *state_parts]),
             **facts,
         )
 
@@ -319,8 +329,8 @@ class UserContext(RequestContext):
 
     def several(self, destinations: Iterable[str]) -> str:
         """Return the name of a single destination, or a count of several."""
-        found = set(destinations)
-        return self.called(found.pop()) if len(found) == 1 else f"{len(found)} destinations"
+        unique_ids = set(destinations)
+        return self.called(unique_ids.pop()) if len(unique_ids) == 1 else f"{len(unique_ids)} destinations"
 
     @cached_property
     def pauses(self) -> list[PauseView]:

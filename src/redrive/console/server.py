@@ -15,7 +15,7 @@ from redrive.errors import ConfigError
 if TYPE_CHECKING:
     from starlette.types import ASGIApp, Receive, Scope, Send
 
-_STOP_S: Final = 3
+_SHUTDOWN_TIMEOUT_S: Final = 3
 _BACKLOG: Final = 1024
 
 
@@ -29,7 +29,7 @@ class AsgiServer:
     def __init__(
         self, site: ASGIApp, host: str, port: int, *, only: bool, trusted_proxies: Sequence[str] | None = None
     ) -> None:
-        self._socket = _bound(host, port, only=only)
+        self._socket = _bind_socket(host, port, exact_port=only)
         config = uvicorn.Config(
             site,
             lifespan="off",
@@ -37,7 +37,7 @@ class AsgiServer:
             log_config=None,
             forwarded_allow_ips=None if trusted_proxies is None else list(trusted_proxies),
             server_header=False,
-            timeout_graceful_shutdown=_STOP_S,
+            timeout_graceful_shutdown=_SHUTDOWN_TIMEOUT_S,
         )
         self._server = uvicorn.Server(config)
         self._thread = threading.Thread(
@@ -49,13 +49,13 @@ class AsgiServer:
     def address(self) -> str:
         """The server's URL, without a trailing slash."""
         host, port = self._socket.getsockname()[:2]
-        shown = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)  # noqa: S104 - what is shown, not what is bound
-        return f"http://{f'[{shown}]' if ':' in shown else shown}:{port}"
+        display_host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)  # noqa: S104 - what is shown, not what is bound
+        return f"http://{f'[{display_host}]' if ':' in display_host else display_host}:{port}"
 
     def close(self) -> None:
         """Finish in-flight requests and stop the server."""
         self._server.should_exit = True
-        self._thread.join(2 * _STOP_S)
+        self._thread.join(2 * _SHUTDOWN_TIMEOUT_S)
         self._socket.close()
 
 
@@ -76,23 +76,23 @@ def under_prefix(site: ASGIApp, prefix: str) -> ASGIApp:
     return serve if prefix else site
 
 
-def _bound(host: str, port: int, *, only: bool) -> socket.socket:
+def _bind_socket(host: str, port: int, *, exact_port: bool) -> socket.socket:
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    made = socket.socket(family, socket.SOCK_STREAM)
+    listener = socket.socket(family, socket.SOCK_STREAM)
     try:
-        made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
-            made.bind((host, port))
+            listener.bind((host, port))
         except OSError as exc:
-            if only or exc.errno != errno.EADDRINUSE:
+            if exact_port or exc.errno != errno.EADDRINUSE:
                 raise
-            made.bind((host, 0))
-        made.listen(_BACKLOG)
+            listener.bind((host, 0))
+        listener.listen(_BACKLOG)
     except OSError as exc:
-        made.close()
+        listener.close()
         raise ConfigError(
             f"the console cannot listen on {host}:{port}: {exc.strerror}",
             param="console",
             hint="choose another address, such as --console 127.0.0.1:8788, or use --console off",
         ) from None
-    return made
+    return listener

@@ -41,24 +41,24 @@ def ignore_redrive_tables(
     @cache
     def hidden_tables(schema: str | None) -> set[str]:
         inspector = inspect(connection)
-        default = inspector.default_schema_name
-        existing = set(inspector.get_table_names(schema))
+        default_schema = inspector.default_schema_name
+        existing_tables = set(inspector.get_table_names(schema))
         models = {
             model.name
             for metadata in collections
             for model in metadata.tables.values()
-            if (model.schema or default) == (schema or default)
+            if (model.schema or default_schema) == (schema or default_schema)
         }
-        hidden = {name for name in existing - models if name.startswith(_PREFIX)}
-        if existing >= _LEDGER_MARKERS:
-            ledger = existing if schema else existing & _ledger_tables(connection)
-            if conflicts := models & ledger:
+        hidden = {name for name in existing_tables - models if name.startswith(_PREFIX)}
+        if existing_tables >= _LEDGER_MARKERS:
+            ledger_tables = existing_tables if schema else existing_tables & _ledger_tables(connection)
+            if conflicts := models & ledger_tables:
                 raise ConfigError(
                     f"these models have the names of redrive's ledger tables: {', '.join(sorted(conflicts))}",
                     param="target_metadata",
                     hint="rename your tables, or give the ledger its own file or schema",
                 )
-            hidden |= ledger
+            hidden |= ledger_tables
         return hidden
 
     def include_name(name: str | None, type_: str, parent_names: Mapping[Any, str | None]) -> bool:

@@ -20,7 +20,15 @@ if TYPE_CHECKING:
 __all__ = ["instrument"]
 
 _ATTEMPT_FIELDS: Final = ("attempt", "max_attempts", "generation", "destination")
-_LETTER_FIELDS: Final = ("cause", "category", "attempts", "generation", "destination", "ambiguous", "last_location")
+_DEAD_LETTER_FIELDS: Final = (
+    "cause",
+    "category",
+    "attempts",
+    "generation",
+    "destination",
+    "ambiguous",
+    "last_location",
+)
 
 
 def instrument(app: Redrive, *, report_retries: bool = True, send_payloads: bool = False) -> None:
@@ -44,7 +52,7 @@ class _JobReporter:
 
     def around_job(self, context: Context, payload: Any) -> Iterator[None]:
         with sentry_sdk.isolation_scope() as scope:
-            _identify(scope, context.handler, context.tenant, context.delivery_id)
+            _tag_scope(scope, context.handler, context.tenant, context.delivery_id)
             details = {name: getattr(context, name) for name in _ATTEMPT_FIELDS}
             scope.set_context("redrive", {**details, "payload": payload} if self.send_payloads else details)
             try:
@@ -58,16 +66,18 @@ class _JobReporter:
                 raise
 
 
-def _report_dead_letter(letter: DeadLetterView) -> None:
-    reason = letter.last_error or letter.category
+def _report_dead_letter(dead_letter: DeadLetterView) -> None:
+    reason = dead_letter.last_error or dead_letter.category
     with sentry_sdk.isolation_scope() as scope:
-        _identify(scope, letter.handler, letter.tenant, letter.delivery)
-        scope.set_context("redrive", {name: getattr(letter, name) for name in _LETTER_FIELDS})
-        scope.fingerprint = ["redrive-dead-letter", letter.handler, letter.cause, reason]
-        sentry_sdk.capture_message(f"Dead letter in {letter.handler}: {letter.cause} ({reason})", level="error")
+        _tag_scope(scope, dead_letter.handler, dead_letter.tenant, dead_letter.delivery)
+        scope.set_context("redrive", {name: getattr(dead_letter, name) for name in _DEAD_LETTER_FIELDS})
+        scope.fingerprint = ["redrive-dead-letter", dead_letter.handler, dead_letter.cause, reason]
+        sentry_sdk.capture_message(
+            f"Dead letter in {dead_letter.handler}: {dead_letter.cause} ({reason})", level="error"
+        )
 
 
-def _identify(scope: sentry_sdk.Scope, handler: str, tenant: str, delivery_id: str) -> None:
+def _tag_scope(scope: sentry_sdk.Scope, handler: str, tenant: str, delivery_id: str) -> None:
     """Give a new scope its own trace and breadcrumbs, and tag it with the delivery."""
     scope.clear_breadcrumbs()
     scope.set_new_propagation_context()

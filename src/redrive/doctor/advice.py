@@ -21,53 +21,53 @@ class AdviceTarget(NamedTuple):
     """Arguments for ``redrive destination``, such as ``accounting --tenant acme``; '' if unregistered."""
 
 
-def _pause(to: AdviceTarget, delivery: LoggedDelivery) -> str:
-    return f"redrive pause {to.gate} --reason ..."
+def _pause_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:
+    return f"redrive pause {target.gate} --reason ..."
 
 
-def _probe(to: AdviceTarget, delivery: LoggedDelivery) -> str:
-    return f"redrive destination test {to.registered}" if to.registered else _pause(to, delivery)
+def _test_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:
+    return f"redrive destination test {target.registered}" if target.registered else _pause_command(target, delivery)
 
 
-def _more_attempts(to: AdviceTarget, delivery: LoggedDelivery) -> str:
-    most = f"--max-attempts {2 * limit_of(delivery)}"
-    return f"redrive destination change {to.registered} {most} --reason ..." if to.registered else ""
+def _more_attempts_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:
+    option = f"--max-attempts {2 * limit_of(delivery)}"
+    return f"redrive destination change {target.registered} {option} --reason ..." if target.registered else ""
 
 
-def _longer_age(to: AdviceTarget, delivery: LoggedDelivery) -> str:
+def _longer_age_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:
     entries = [entry for budget in delivery.budgets for entry in budget.entries]
-    ages = [(entry.expires_at - entries[0].at) // 1_000_000 for entry in entries if entry.expires_at is not None]
-    if not to.registered or not ages:
+    ages_s = [(entry.expires_at - entries[0].at) // 1_000_000 for entry in entries if entry.expires_at is not None]
+    if not target.registered or not ages_s:
         return ""
-    return f"redrive destination change {to.registered} --max-age {max(2 * max(ages), 1)}s --reason ..."
+    return f"redrive destination change {target.registered} --max-age {max(2 * max(ages_s), 1)}s --reason ..."
 
 
-def _history(to: AdviceTarget, delivery: LoggedDelivery) -> str:
+def _timeline_command(target: AdviceTarget, delivery: LoggedDelivery) -> str:
     return f"redrive timeline {delivery.budgets[-1].job}"
 
 
 _COMMANDS: Final[Mapping[Rule, Callable[[AdviceTarget, LoggedDelivery], str]]] = {
-    Rule.ATTEMPTS_RISE: _pause,
-    Rule.REPLAY_OF_REPLAY: _history,
-    Rule.AGE_TOO_SHORT: _longer_age,
-    Rule.NEVER_SUCCEEDS: _probe,
-    Rule.ONLY_JUST: _more_attempts,
+    Rule.ATTEMPTS_RISE: _pause_command,
+    Rule.REPLAY_OF_REPLAY: _timeline_command,
+    Rule.AGE_TOO_SHORT: _longer_age_command,
+    Rule.NEVER_SUCCEEDS: _test_command,
+    Rule.ONLY_JUST: _more_attempts_command,
 }
 
 
 def advised(suspect: ProblemGroup, to: AdviceTarget) -> ProblemGroup:
     """Return a copy of ``suspect`` in which each finding has a suggested CLI command, if its rule defines one."""
 
-    def told(finding: DoctorFinding) -> DoctorFinding:
+    def with_command(finding: DoctorFinding) -> DoctorFinding:
         command = _COMMANDS.get(finding.rule)
         return finding if command is None else replace(finding, command=command(to, suspect.delivery))
 
-    return replace(suspect, findings=tuple(map(told, suspect.findings)))
+    return replace(suspect, findings=tuple(map(with_command, suspect.findings)))
 
 
 def chosen_again(selection: Mapping[str, Any]) -> str:
     """Build the command that recreates a plan, or ``dead count`` if options cannot express its selection."""
     if "event_types" in selection:
         return "redrive dead count"
-    words = [one.option(one.encode(selection[one.field])) for one in PARAMETERS if one.field in selection]
-    return f"redrive plan create {' '.join(words)}" if words else "redrive dead count"
+    options = [param.option(param.encode(selection[param.field])) for param in PARAMETERS if param.field in selection]
+    return f"redrive plan create {' '.join(options)}" if options else "redrive dead count"

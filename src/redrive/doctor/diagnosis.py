@@ -84,36 +84,36 @@ def examine(entries: Sequence[LogEntry]) -> Diagnosis:
     """Diagnose log entries given in any order. Raises :class:`InvalidInput` if there are none or too many."""
     if not 0 < len(entries) <= MAX_ENTRIES:
         raise InvalidInput(f"the log has {len(entries):,} entries; expected 1 to {MAX_ENTRIES:,}", param="from")
-    found, kinds = deliveries(entries)
+    all_deliveries, has_event_types = deliveries(entries)
     groups: dict[tuple[str, tuple[Rule, ...]], list[tuple[LoggedDelivery, tuple[DoctorFinding, ...]]]] = defaultdict(
         list
     )
-    for delivery in found:
+    for delivery in all_deliveries:
         if findings := findings_of(delivery):
-            groups[delivery.destination, tuple(one.rule for one in findings)].append((delivery, findings))
+            groups[delivery.destination, tuple(finding.rule for finding in findings)].append((delivery, findings))
     suspects = []
     for group in groups.values():
-        worst, findings = max(group, key=lambda one: one[0].attempts)
+        worst, findings = max(group, key=lambda pair: pair[0].attempts)
         attempts = sum(delivery.attempts for delivery, _ in group)
         suspects.append(ProblemGroup(findings, worst, len(group), attempts, of_destination=False))
-    for showing, finding in findings_of_destinations(found):
-        worst = max(showing, key=lambda delivery: delivery.attempts)
-        attempts = sum(delivery.attempts for delivery in showing)
-        suspects.append(ProblemGroup((finding,), worst, len(showing), attempts, of_destination=True))
+    for affected_deliveries, finding in findings_of_destinations(all_deliveries):
+        worst = max(affected_deliveries, key=lambda delivery: delivery.attempts)
+        attempts = sum(delivery.attempts for delivery in affected_deliveries)
+        suspects.append(ProblemGroup((finding,), worst, len(affected_deliveries), attempts, of_destination=True))
     return Diagnosis(
         entries=len(entries),
         first_at=min(entry.at for entry in entries),
         last_at=max(entry.at for entry in entries),
-        deliveries=len(found),
-        attempts=sum(delivery.attempts for delivery in found),
+        deliveries=len(all_deliveries),
+        attempts=sum(delivery.attempts for delivery in all_deliveries),
         suspects=tuple(sorted(suspects, key=lambda suspect: -suspect.attempts)),
-        notes=tuple(_notes(entries, found, kinds)),
+        notes=tuple(_notes(entries, all_deliveries, has_event_types)),
     )
 
 
-def _notes(entries: Sequence[LogEntry], found: Sequence[LoggedDelivery], kinds: bool) -> list[str]:
+def _notes(entries: Sequence[LogEntry], all_deliveries: Sequence[LoggedDelivery], has_event_types: bool) -> list[str]:
     notes = []
-    if kinds:
+    if has_event_types:
         notes.append("the event column holds event types such as order.paid, not event IDs, so it was ignored")
     elif not any(entry.event or entry.payload for entry in entries):
         notes.append(
@@ -123,6 +123,6 @@ def _notes(entries: Sequence[LogEntry], found: Sequence[LoggedDelivery], kinds: 
         notes.append("the log has no attempt numbers, so a reset attempt counter cannot be detected")
     if not any(entry.producer for entry in entries):
         notes.append("the log has no producer column, so duplicate producers cannot be detected")
-    if not shows_successes(found):
+    if not shows_successes(all_deliveries):
         notes.append("no retry in the log succeeded; it may hold only failures, so retry success was not checked")
     return notes

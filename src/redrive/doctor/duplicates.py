@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from redrive.doctor.rules import APART_US, MANY, TWINS_US, DoctorFinding, Rule, some
 
-_PAIRS: Final = 3
+_MIN_PAIRS: Final = 3
 
 
 class AcceptedDelivery(NamedTuple):
@@ -40,40 +40,44 @@ def doubled(
 ) -> Iterator[DuplicateEnqueue]:
     """Find work enqueued twice. ``repeats`` maps a delivery to the time and producer of its first duplicate."""
     by_destination: dict[str, list[AcceptedDelivery]] = defaultdict(list)
-    for one in accepted:
-        by_destination[one.to].append(one)
-    for to, own in by_destination.items():
-        again = [repeats[one.seq][1] for one in own if one.seq in repeats and repeats[one.seq][0] - one.at <= TWINS_US]
-        if len(again) >= MANY and _much(len(again), own):
-            names = [name for name, _ in Counter(map(_program, again)).most_common()]
-            evidence = f"{len(again):,} of {len(own):,} were enqueued twice at once, the second time by {some(names)}"
-            yield DuplicateEnqueue(to, len(again), DoctorFinding(Rule.TWO_PRODUCERS, evidence))
-        pairs = sorted(_pairs(own))
-        if len(pairs) >= _PAIRS and _much(2 * len(pairs), own):
-            yield DuplicateEnqueue(to, 2 * len(pairs), _twins(pairs, schedules))
+    for job in accepted:
+        by_destination[job.to].append(job)
+    for destination, jobs in by_destination.items():
+        second_producers = [
+            repeats[job.seq][1] for job in jobs if job.seq in repeats and repeats[job.seq][0] - job.at <= TWINS_US
+        ]
+        if len(second_producers) >= MANY and _is_large_share(len(second_producers), jobs):
+            names = [name for name, _ in Counter(map(_strip_pid, second_producers)).most_common()]
+            evidence = f"{len(second_producers):,} of {len(jobs):,} were enqueued twice at once, the second time by {some(names)}"
+            yield DuplicateEnqueue(destination, len(second_producers), DoctorFinding(Rule.TWO_PRODUCERS, evidence))
+        pairs = sorted(_duplicate_pairs(jobs))
+        if len(pairs) >= _MIN_PAIRS and _is_large_share(2 * len(pairs), jobs):
+            yield DuplicateEnqueue(destination, 2 * len(pairs), _duplicate_finding(pairs, schedules))
 
 
-def _much(count: int, own: Sequence[AcceptedDelivery]) -> bool:
-    return 10 * count >= 8 * len(own)
+def _is_large_share(count: int, jobs: Sequence[AcceptedDelivery]) -> bool:
+    return 10 * count >= 8 * len(jobs)
 
 
-def _pairs(own: Iterable[AcceptedDelivery]) -> Iterator[tuple[AcceptedDelivery, AcceptedDelivery]]:
+def _duplicate_pairs(jobs: Iterable[AcceptedDelivery]) -> Iterator[tuple[AcceptedDelivery, AcceptedDelivery]]:
     """Yield pairs of deliveries with equal payloads, accepted seconds apart with no third one nearby."""
     by_payload: dict[str, list[AcceptedDelivery]] = defaultdict(list)
-    for one in own:
-        if one.payload:
-            by_payload[one.payload].append(one)
+    for job in jobs:
+        if job.payload:
+            by_payload[job.payload].append(job)
     for runs in by_payload.values():
-        runs.sort(key=lambda one: (one.at, one.seq))
-        for number, (one, two) in enumerate(itertools.pairwise(runs)):
-            alone = number == 0 or one.at - runs[number - 1].at >= APART_US
-            last = number + 2 == len(runs) or runs[number + 2].at - two.at >= APART_US
-            if two.at - one.at <= TWINS_US and alone and last:
-                yield one, two
+        runs.sort(key=lambda job: (job.at, job.seq))
+        for index, (job, next_job) in enumerate(itertools.pairwise(runs)):
+            has_gap_before = index == 0 or job.at - runs[index - 1].at >= APART_US
+            has_gap_after = index + 2 == len(runs) or runs[index + 2].at - next_job.at >= APART_US
+            if next_job.at - job.at <= TWINS_US and has_gap_before and has_gap_after:
+                yield job, next_job
 
 
-def _twins(pairs: Sequence[tuple[AcceptedDelivery, AcceptedDelivery]], schedules: Collection[str]) -> DoctorFinding:
-    keys = [one.key for one in pairs[-1]]
+def _duplicate_finding(
+    pairs: Sequence[tuple[AcceptedDelivery, AcceptedDelivery]], schedules: Collection[str]
+) -> DoctorFinding:
+    keys = [job.key for job in pairs[-1]]
     names = sorted({name for name in schedules for key in keys if key.startswith(f"{name}:")})
     if len(names) > 1:
         evidence = f"{len(pairs):,} of its runs were started twice at once, by schedules {' and '.join(names)}"
@@ -82,7 +86,7 @@ def _twins(pairs: Sequence[tuple[AcceptedDelivery, AcceptedDelivery]], schedules
     return DoctorFinding(Rule.TWO_PRODUCERS, evidence)
 
 
-def _program(producer: str) -> str:
+def _strip_pid(producer: str) -> str:
     """Strip the process ID from a producer name, because it changes on restart."""
-    host, _, number = producer.rpartition(":")
-    return host if host and number.isdigit() else producer
+    host, _, pid = producer.rpartition(":")
+    return host if host and pid.isdigit() else producer

@@ -24,7 +24,7 @@ _LATE_US: Final = 60 * SECOND
 """Tolerated clock skew. Within it, a lower attempt number after a higher one is a late entry, not a reset."""
 _JITTER: Final = 0.25
 """Fraction by which the interval between two runs of a periodic task may vary."""
-_KINDS: Final = 5
+_MIN_JOBS_PER_TYPE: Final = 5
 """If events average this many successful jobs, the event column holds event types rather than IDs."""
 
 
@@ -117,24 +117,26 @@ class _LoggedJob:
 
 def deliveries(entries: Iterable[LogEntry]) -> tuple[list[LoggedDelivery], bool]:
     """Return the deliveries in a log, and whether the event column was ignored because it holds event types."""
-    jobs = sorted(_jobs(entries), key=lambda job: job.at)
-    kinds = _names_kinds(jobs)
-    known = {(job.id, job.destination): job for job in jobs}
+    jobs = sorted(_build_jobs(entries), key=lambda job: job.at)
+    has_event_types = _events_are_types(jobs)
+    jobs_by_id = {(job.id, job.destination): job for job in jobs}
     groups: dict[tuple[str, ...], list[_LoggedJob]] = defaultdict(list)
     for job in jobs:
-        if kinds:
+        if has_event_types:
             job.event = ""
-        before = known.get((job.budgets[0].first("replay_of"), job.destination))
-        job.key = before.key if before is not None and _repeats(job, before) else _key(job)
+        parent = jobs_by_id.get((job.budgets[0].first("replay_of"), job.destination))
+        job.key = parent.key if parent is not None and _is_retry_of(job, parent) else _grouping_key(job)
         groups[job.key].append(job)
-    single: list[list[_LoggedJob]] = []
+    delivery_groups: list[list[_LoggedJob]] = []
     for (kind, *_), group in groups.items():
-        one = kind != "payload" or len(group) == 1 or _succeed_each_other(_unrecovered(group), overlapping=True)
-        single += [group] if one else [[job] for job in group]
-    return [_delivery(group) for group in _merged(single)], kinds
+        is_one_delivery = (
+            kind != "payload" or len(group) == 1 or _is_retry_chain(_runs_after_last_success(group), overlapping=True)
+        )
+        delivery_groups += [group] if is_one_delivery else [[job] for job in group]
+    return [_build_delivery(group) for group in _merge_groups(delivery_groups)], has_event_types
 
 
-def _merged(groups: Iterable[list[_LoggedJob]]) -> Iterator[list[_LoggedJob]]:
+def _merge_groups(groups: Iterable[list[_LoggedJob]]) -> Iterator[list[_LoggedJob]]:
     """Merge groups of jobs that appear to be the same work, enqueued again under a new ID after each failure.
 
     Candidates have the same destination and payload. Timestamps and random parts of their IDs are ignored.
@@ -142,22 +144,22 @@ def _merged(groups: Iterable[list[_LoggedJob]]) -> Iterator[list[_LoggedJob]]:
     families: dict[tuple[str, ...], list[list[_LoggedJob]]] = defaultdict(list)
     for group in groups:
         job = group[0]
-        text, parts = stem(job.event or job.id, job.at)
-        if not (parts and is_specific(text)):
-            text = "" if parts and job.payload else job.event
-        if text or job.payload:
-            families[text, job.destination, job.payload].append(group)
+        id_stem, variable_parts = stem(job.event or job.id, job.at)
+        if not (variable_parts and is_specific(id_stem)):
+            id_stem = "" if variable_parts and job.payload else job.event
+        if id_stem or job.payload:
+            families[id_stem, job.destination, job.payload].append(group)
         else:
             yield group
-    for (text, _, payload), family in families.items():
+    for (id_stem, _, payload), family in families.items():
         jobs = sorted((job for group in family for job in group), key=lambda job: job.at)
-        if _succeed_each_other(jobs if text else _unrecovered(jobs), overlapping=bool(payload)):
+        if _is_retry_chain(jobs if id_stem else _runs_after_last_success(jobs), overlapping=bool(payload)):
             yield jobs
         else:
             yield from family
 
 
-def _key(job: _LoggedJob) -> tuple[str, ...]:
+def _grouping_key(job: _LoggedJob) -> tuple[str, ...]:
     """Return the key that groups jobs into a delivery. Only event and destination together are conclusive."""
     if job.event and job.destination:
         return "event", job.event, job.destination
@@ -166,27 +168,27 @@ def _key(job: _LoggedJob) -> tuple[str, ...]:
     return "job", job.id, job.destination
 
 
-def _names_kinds(jobs: Sequence[_LoggedJob]) -> bool:
+def _events_are_types(jobs: Sequence[_LoggedJob]) -> bool:
     """Return whether the event column holds types (``order.paid``) rather than IDs (``order-42``)."""
     succeeded = [(job.event, job.destination) for job in jobs if job.event and job.delivered]
-    return len(succeeded) >= 4 * _KINDS and len(succeeded) >= _KINDS * len(set(succeeded))
+    return len(succeeded) >= 4 * _MIN_JOBS_PER_TYPE and len(succeeded) >= _MIN_JOBS_PER_TYPE * len(set(succeeded))
 
 
-def _repeats(job: _LoggedJob, parent: _LoggedJob) -> bool:
+def _is_retry_of(job: _LoggedJob, parent: _LoggedJob) -> bool:
     """Return whether a job retries its parent. A task may also start other tasks, or itself after succeeding."""
     return job is not parent and job.payload == parent.payload and not parent.delivered
 
 
-def _unrecovered(jobs: Sequence[_LoggedJob]) -> Sequence[_LoggedJob]:
+def _runs_after_last_success(jobs: Sequence[_LoggedJob]) -> Sequence[_LoggedJob]:
     """Drop a recurring task's runs up to its last success, because those failures were an outage and not a loop.
 
     A task recurs if it runs again after succeeding or at a fixed interval, unless its failed runs enqueue it.
     """
     successes = [index for index, job in enumerate(jobs) if job.delivered]
     pairs = list(itertools.pairwise(jobs))
-    if not successes or not pairs or any(_enqueued_by_failure(job, before) for before, job in pairs):
+    if not successes or not pairs or any(_enqueued_by_failure(job, previous_job) for previous_job, job in pairs):
         return jobs
-    gaps = [job.at - before.at for before, job in pairs]
+    gaps = [job.at - previous_job.at for previous_job, job in pairs]
     interval = statistics.median(gaps)
     recurs = successes[0] < len(jobs) - 1 or all(abs(gap - interval) <= _JITTER * interval for gap in gaps)
     return jobs[successes[-1] + 1 :] if recurs else jobs
@@ -197,82 +199,89 @@ def _enqueued_by_failure(job: _LoggedJob, parent: _LoggedJob) -> bool:
     return job.budgets[0].first("replay_of") == parent.id and not parent.delivered and parent.failed_by(parent.ended_at)
 
 
-def _succeed_each_other(jobs: Sequence[_LoggedJob], overlapping: bool) -> bool:
+def _is_retry_chain(jobs: Sequence[_LoggedJob], overlapping: bool) -> bool:
     """Return whether the jobs form a chain of retries: at least half follow a job that failed and never succeeded."""
     by_id = {job.id: job for job in jobs}
     successions = sum(
-        _enqueued_by_failure(job, by_id.get(job.budgets[0].first("replay_of"), before))
-        or (not before.delivered and before.failed_by(job.at) and (overlapping or before.ended_at <= job.at))
-        for before, job in itertools.pairwise(jobs)
+        _enqueued_by_failure(job, by_id.get(job.budgets[0].first("replay_of"), previous_job))
+        or (
+            not previous_job.delivered
+            and previous_job.failed_by(job.at)
+            and (overlapping or previous_job.ended_at <= job.at)
+        )
+        for previous_job, job in itertools.pairwise(jobs)
     )
     return successions >= SUCCESSIONS and 2 * successions >= len(jobs) - 1
 
 
-def _delivery(jobs: Sequence[_LoggedJob]) -> LoggedDelivery:
+def _build_delivery(jobs: Sequence[_LoggedJob]) -> LoggedDelivery:
     budgets = sorted((budget for job in jobs for budget in job.budgets), key=lambda budget: budget.at)
-    known = {job.id for job in jobs}
-    told = [budgets[0]]
+    job_ids = {job.id for job in jobs}
+    labeled_budgets = [budgets[0]]
     for budget in budgets[1:]:
         opened = budget.opened
         if opened is SeriesReason.FIRST:
-            replayed = budget.first("replay_of") in known
-            opened = SeriesReason.REPLAYED if replayed else SeriesReason.NEW_ID
-        told.append(replace(budget, opened=opened))
+            is_replay = budget.first("replay_of") in job_ids
+            opened = SeriesReason.REPLAYED if is_replay else SeriesReason.NEW_ID
+        labeled_budgets.append(replace(budget, opened=opened))
     event = next((job.event for job in jobs if job.event), "")
     destination = next((job.destination for job in jobs if job.destination), "")
-    certain = {job.key for job in jobs} == {("event", event, destination)}
-    return LoggedDelivery(event, destination, tuple(told), inferred=not certain)
+    is_certain = {job.key for job in jobs} == {("event", event, destination)}
+    return LoggedDelivery(event, destination, tuple(labeled_budgets), inferred=not is_certain)
 
 
-def _jobs(entries: Iterable[LogEntry]) -> Iterator[_LoggedJob]:
+def _build_jobs(entries: Iterable[LogEntry]) -> Iterator[_LoggedJob]:
     by_id: dict[str, list[LogEntry]] = defaultdict(list)
     for entry in sorted(entries, key=lambda entry: entry.at):
         by_id[entry.job].append(entry)
-    for name, own in by_id.items():
+    for job_id, job_entries in by_id.items():
         # One message to several destinations has one ID and a budget at each.
-        destinations = list(dict.fromkeys(entry.destination for entry in own if entry.destination)) or [""]
+        destinations = list(dict.fromkeys(entry.destination for entry in job_entries if entry.destination)) or [""]
         for destination in destinations:
-            several = len(destinations) > 1
-            its = [one for one in dict.fromkeys(own) if not several or one.destination == destination]
-            runs = list(_runs(its))
+            has_several = len(destinations) > 1
+            target_entries = [
+                entry for entry in dict.fromkeys(job_entries) if not has_several or entry.destination == destination
+            ]
+            runs = list(_split_at_restarts(target_entries))
             budgets = [
-                _budget(run, SeriesReason.FIRST if number == 0 else why) for number, (run, why) in enumerate(runs)
+                _build_budget(run, SeriesReason.FIRST if index == 0 else opened)
+                for index, (run, opened) in enumerate(runs)
             ]
 
-            def first(field: str, its: list[LogEntry] = its) -> str:
-                return next((value for entry in its if (value := getattr(entry, field))), "")
+            def first_value(field: str, target_entries: list[LogEntry] = target_entries) -> str:
+                return next((value for entry in target_entries if (value := getattr(entry, field))), "")
 
-            yield _LoggedJob(name, first("event"), destination, first("payload"), budgets)
+            yield _LoggedJob(job_id, first_value("event"), destination, first_value("payload"), budgets)
 
 
-def _runs(entries: Sequence[LogEntry]) -> Iterator[tuple[list[LogEntry], SeriesReason]]:
+def _split_at_restarts(entries: Sequence[LogEntry]) -> Iterator[tuple[list[LogEntry], SeriesReason]]:
     """Split a job's entries wherever the attempt count restarts. Yield each part with the reason."""
     run: list[LogEntry] = []
-    why = SeriesReason.FIRST
-    seen: dict[tuple[LogStep, int], int] = {}
+    opened = SeriesReason.FIRST
+    first_seen_at: dict[tuple[LogStep, int], int] = {}
     highest = highest_at = 0
     for entry in entries:
-        number = entry.attempt or 0
-        cut = None
+        attempt = entry.attempt or 0
+        restart_reason = None
         if run and entry.step is LogStep.ENQUEUED and entry.replay_of == entry.job:
             # BullMQ requeues an ordinary retry the same way, but then logs no end for the attempt.
-            cut = SeriesReason.REPLAYED if run[-1].step is not LogStep.STARTED else None
-        elif 0 < number < highest and entry.step is not LogStep.ENQUEUED:
-            before = seen.get((entry.step, number), entry.at)
-            if entry.at - before >= SECOND or entry.at - highest_at >= _LATE_US:
-                cut = SeriesReason.COUNTED_ANEW
-        if cut is not None:
-            yield run, why
-            run, why, seen, highest = [], cut, {}, 0
+            restart_reason = SeriesReason.REPLAYED if run[-1].step is not LogStep.STARTED else None
+        elif 0 < attempt < highest and entry.step is not LogStep.ENQUEUED:
+            earlier_at = first_seen_at.get((entry.step, attempt), entry.at)
+            if entry.at - earlier_at >= SECOND or entry.at - highest_at >= _LATE_US:
+                restart_reason = SeriesReason.COUNTED_ANEW
+        if restart_reason is not None:
+            yield run, opened
+            run, opened, first_seen_at, highest = [], restart_reason, {}, 0
         run.append(entry)
-        if number:
-            seen.setdefault((entry.step, number), entry.at)
-            if number >= highest:
-                highest, highest_at = number, entry.at
-    yield run, why
+        if attempt:
+            first_seen_at.setdefault((entry.step, attempt), entry.at)
+            if attempt >= highest:
+                highest, highest_at = attempt, entry.at
+    yield run, opened
 
 
-def _budget(run: Sequence[LogEntry], opened: SeriesReason) -> AttemptSeries:
+def _build_budget(run: Sequence[LogEntry], opened: SeriesReason) -> AttemptSeries:
     starts = sum(entry.step is LogStep.STARTED for entry in run)
     failures = [entry.at for entry in run if entry.step is LogStep.FAILED]
     successes = [entry.at for entry in run if entry.step is LogStep.DELIVERED]

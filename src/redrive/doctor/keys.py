@@ -20,7 +20,7 @@ _RANDOM: Final = re.compile(
     r"|(?=[0-9A-Za-z]*[0-9])(?=[0-9A-Za-z]*[A-Za-z])[0-9A-Za-z]{12,64}"  # hexadecimal, ULID, base62
     r")(?![0-9A-Za-z])"
 )
-_WORDS: Final = {"T": "a time", "R": "a random part"}
+_PART_LABELS: Final = {"T": "a time", "R": "a random part"}
 
 
 def stem(key: str, at: int) -> tuple[str, str]:
@@ -28,20 +28,20 @@ def stem(key: str, at: int) -> tuple[str, str]:
 
     ``at`` is the key's creation time. A number counts as a timestamp only if it is close to ``at``.
     """
-    found = ""
+    kinds = ""
 
-    def number(match: re.Match[str]) -> str:
-        nonlocal found
+    def mask_timestamp(match: re.Match[str]) -> str:
+        nonlocal kinds
         digits = match[0].partition(".")[0]
         if abs(int(digits) * 10 ** (16 - len(digits)) - at) > _NEAR_US if len(digits) <= 16 else True:
             return match[0]
-        found += "T"
+        kinds += "T"
         return "*"
 
-    key, times = _DATE_TIME.subn("*", key)
-    key = _NUMBER.sub(number, key)
-    key, randoms = _RANDOM.subn("*", key)
-    return key, "".join(sorted(set(found + "T" * bool(times) + "R" * bool(randoms))))
+    key, time_count = _DATE_TIME.subn("*", key)
+    key = _NUMBER.sub(mask_timestamp, key)
+    key, random_count = _RANDOM.subn("*", key)
+    return key, "".join(sorted(set(kinds + "T" * bool(time_count) + "R" * bool(random_count))))
 
 
 def is_specific(text: str) -> bool:
@@ -51,5 +51,5 @@ def is_specific(text: str) -> bool:
 
 def difference(keys: Iterable[tuple[str, int]]) -> str:
     """Describe how most of the keys differ, or return '' if unclear. Each key comes with its creation time."""
-    ((_, kinds), count), *others = Counter(stem(key, at) for key, at in keys).most_common()
-    return " and ".join(_WORDS[kind] for kind in reversed(kinds)) if count > 1 + len(others) else ""
+    ((_, kinds), count), *other_stems = Counter(stem(key, at) for key, at in keys).most_common()
+    return " and ".join(_PART_LABELS[kind] for kind in reversed(kinds)) if count > 1 + len(other_stems) else ""

@@ -13,9 +13,9 @@ from redrive.errors import InvalidInput
 
 WINDOWS: Final = (4 << 10, 128 << 10, 4 << 20)
 """Numbers of characters in which to look for a complete value. The last is the maximum size of one entry."""
-_TOKEN: Final = len("-Infinity")
+_MAX_TOKEN_LENGTH: Final = len("-Infinity")
 """An error this close to the end of a window may be a token that the window cuts in two."""
-_DEPTH: Final = 3
+_MAX_DEPTH: Final = 3
 """Maximum number of containers around the one that holds the entries."""
 _GAP: Final = re.compile(r"[\s,:]*")
 _DECODER: Final = json.JSONDecoder()
@@ -31,7 +31,7 @@ def decode(text: str, at: int) -> tuple[Any, int]:
         try:
             value, length = _DECODER.raw_decode(text[at : at + size])
         except json.JSONDecodeError as exc:
-            is_cut = exc.pos >= size - _TOKEN or exc.msg.startswith("Unterminated string")
+            is_cut = exc.pos >= size - _MAX_TOKEN_LENGTH or exc.msg.startswith("Unterminated string")
             if not is_cut or at + size >= len(text):
                 raise
         else:
@@ -52,7 +52,7 @@ class JsonMembers:
 
     def __iter__(self) -> Iterator[Any]:
         try:
-            yield from self._container(0)
+            yield from self._iter_container(0)
         except InvalidInput:
             raise
         except TooLarge:
@@ -60,24 +60,26 @@ class JsonMembers:
         except (ValueError, RecursionError):
             raise self._error("the JSON document is invalid or cut off") from None
 
-    def _container(self, depth: int) -> Iterator[Any]:
-        closing = {"[": "]", "{": "}"}.get(self._peek())
-        if closing is None or depth > _DEPTH:
+    def _iter_container(self, depth: int) -> Iterator[Any]:
+        closing_bracket = {"[": "]", "{": "}"}.get(self._peek())
+        if closing_bracket is None or depth > _MAX_DEPTH:
             raise TooLarge
         self.at += 1
         for count in itertools.count():
             check_count(count)
-            if self._peek() == closing:
+            if self._peek() == closing_bracket:
                 break
-            wanted = closing == "]" or self._holds_entries(str(self._value())) or self._peek() == "{"
+            may_hold_entries = (
+                closing_bracket == "]" or self._holds_entries(str(self._read_value())) or self._peek() == "{"
+            )
             try:
-                value = self._value()
+                value = self._read_value()
             except TooLarge:
-                if not wanted:
+                if not may_hold_entries:
                     raise
-                yield from self._container(depth + 1)
+                yield from self._iter_container(depth + 1)
             else:
-                if wanted:
+                if may_hold_entries:
                     yield value
         self.at += 1
 
@@ -87,7 +89,7 @@ class JsonMembers:
             self.at = gap.end()
         return self._text[self.at : self.at + 1]
 
-    def _value(self) -> Any:
+    def _read_value(self) -> Any:
         self._peek()
         value, self.at = decode(self._text, self.at)
         return value

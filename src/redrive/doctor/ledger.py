@@ -30,13 +30,13 @@ from redrive.ledger.tables import redrives
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Row, Tx
 
-_DEFAULT: Final = "default"  # the tenant used when none is given
+_DEFAULT_TENANT: Final = "default"  # the tenant used when none is given
 NEWEST: Final = 10_000
 """Number of most recent deliveries to examine."""
-_ATTEMPTS: Final = 100_000
-_WAITING: Final = 10_000
-_PLANS: Final = 100
-_EMPTY: Final = frozenset(payload_hash("application/json", body) for body in (b"{}", b"null", b"[]"))
+_MAX_ATTEMPTS: Final = 100_000
+_MAX_WAITING: Final = 10_000
+_MAX_PLANS: Final = 100
+_EMPTY_PAYLOAD_HASHES: Final = frozenset(payload_hash("application/json", body) for body in (b"{}", b"null", b"[]"))
 """Hashes of empty payloads. Deliveries with these payloads are distinguished only by key."""
 
 
@@ -49,15 +49,23 @@ def examine_ledger(ledger: Ledger) -> Diagnosis:
         now = ledger_now(tx, estimate)
         rows = tx.rows(sql("doctor_deliveries"), (NEWEST,))
         if not rows:
-            return Diagnosis(0, now, now, 0, 0, tuple(_stuck(tx, now)), ())
+            return Diagnosis(0, now, now, 0, 0, tuple(_find_stuck_plans(tx, now)), ())
         origins = tx.rows(sql("doctor_origins"), (rows[-1][0],))
-        looping = _looping(rows, {seq: bytes(parent) for seq, parent, _ in origins if parent})
-        reusable = {seq for seq, _, if_pending in origins if if_pending}  # their keys and payloads are meant to recur
+        loop_suspects = _find_loops(rows, {seq: bytes(parent) for seq, parent, _ in origins if parent})
+        reusable_seqs = {
+            seq for seq, _, if_pending in origins if if_pending
+        }  # their keys and payloads are meant to recur
         targets: dict[str, AdviceTarget] = {}
-        diagnosis = examine(list(_entries(tx, rows, targets, reusable)))
+        diagnosis = examine(list(_entries(tx, rows, targets, reusable_seqs)))
         suspects = [advised(suspect, targets[suspect.delivery.destination]) for suspect in diagnosis.suspects]
-        found = (*_unserved(tx, now), *_stuck(tx, now), *looping, *_doubled(tx, rows, reusable), *suspects)
-        return replace(diagnosis, suspects=found, notes=())
+        all_suspects = (
+            *_find_unserved(tx, now),
+            *_find_stuck_plans(tx, now),
+            *loop_suspects,
+            *_find_duplicates(tx, rows, reusable_seqs),
+            *suspects,
+        )
+        return replace(diagnosis, suspects=all_suspects, notes=())
 
     return ledger.read_sync(query)
 
@@ -70,50 +78,58 @@ def _target(names: ScopeFormatter, handler: str, destination: str) -> AdviceTarg
 
 
 def _label(names: ScopeFormatter, handler: str, tenant: str, destination: str) -> str:
-    to = names.destination(destination) if destination else handler
-    return to if tenant == _DEFAULT else f"{to} for {tenant}"
+    target = names.destination(destination) if destination else handler
+    return target if tenant == _DEFAULT_TENANT else f"{target} for {tenant}"
 
 
-def _payload(digest: bytes) -> str:
-    return "" if bytes(digest) in _EMPTY else bytes(digest).hex()
+def _payload_hex(digest: bytes) -> str:
+    return "" if bytes(digest) in _EMPTY_PAYLOAD_HASHES else bytes(digest).hex()
 
 
-def _entries(tx: Tx, rows: Sequence[Row], targets: dict[str, AdviceTarget], reusable: set[int]) -> Iterator[LogEntry]:
+def _entries(
+    tx: Tx, rows: Sequence[Row], targets: dict[str, AdviceTarget], reusable_seqs: set[int]
+) -> Iterator[LogEntry]:
     """Yield log entries for the rows, and add each destination to ``targets`` under its label."""
     names = ScopeFormatter(tx)
-    first = rows[-1][0]
+    first_seq = rows[-1][0]
     generations = {
-        (seq, generation): (most, deadline, at)
-        for seq, generation, most, deadline, at in tx.rows(sql("doctor_generations"), (first, _ATTEMPTS))
+        (seq, generation): (max_attempts, deadline, at)
+        for seq, generation, max_attempts, deadline, at in tx.rows(
+            sql("doctor_generations"), (first_seq, _MAX_ATTEMPTS)
+        )
     }
-    about: dict[int, dict[str, Any]] = {}
-    for seq, raw, handler, tenant, destination, key, payload, most, deadline, at in rows:
+    entry_fields: dict[int, dict[str, Any]] = {}
+    for seq, raw_id, handler, tenant, destination, key, payload, max_attempts, deadline, at in rows:
         label = _label(names, handler, tenant, destination)
         if label not in targets:
             targets[label] = _target(names, handler, destination)
-        job = to_text("dlv", bytes(raw))
-        about[seq] = {"job": job, "event": key, "destination": label, "payload": _payload(payload)}
-        if seq in reusable:
-            about[seq] |= {"event": job, "payload": ""}
-        generations[seq, 0] = most, deadline, at
-    for (seq, generation), (most, _, at) in generations.items():
-        again = {"replay_of": about[seq]["job"]} if generation else {}
-        yield LogEntry(at, step=LogStep.ENQUEUED, max_attempts=most, **about[seq], **again)
-    aged = {tuple(row) for row in tx.rows(sql("doctor_aged"), (first, NEWEST))}
-    for seq, generation, number, at, outcome, category, flags in tx.rows(sql("doctor_attempts"), (first, _ATTEMPTS)):
+        job = to_text("dlv", bytes(raw_id))
+        entry_fields[seq] = {"job": job, "event": key, "destination": label, "payload": _payload_hex(payload)}
+        if seq in reusable_seqs:
+            entry_fields[seq] |= {"event": job, "payload": ""}
+        generations[seq, 0] = max_attempts, deadline, at
+    for (seq, generation), (max_attempts, _, at) in generations.items():
+        replay_fields = {"replay_of": entry_fields[seq]["job"]} if generation else {}
+        yield LogEntry(at, step=LogStep.ENQUEUED, max_attempts=max_attempts, **entry_fields[seq], **replay_fields)
+    expired_generations = {tuple(row) for row in tx.rows(sql("doctor_aged"), (first_seq, NEWEST))}
+    for seq, generation, number, at, outcome, category, flags in tx.rows(
+        sql("doctor_attempts"), (first_seq, _MAX_ATTEMPTS)
+    ):
         if flags & Flag.TOLD_TO_WAIT or (seq, generation) not in generations:
             continue  # not counted as an attempt, or its generation is beyond the row limit
-        most, deadline, _ = generations[seq, generation]
-        late: dict[str, Any] = {}
-        if (seq, generation) in aged:  # rows are newest first, so this is the final attempt
-            aged.discard((seq, generation))
-            late = {"retry_at": deadline, "expires_at": deadline}
+        max_attempts, deadline, _ = generations[seq, generation]
+        expiry_fields: dict[str, Any] = {}
+        if (seq, generation) in expired_generations:  # rows are newest first, so this is the final attempt
+            expired_generations.discard((seq, generation))
+            expiry_fields = {"retry_at": deadline, "expires_at": deadline}
         step = LogStep.DELIVERED if outcome in SUCCESS else LogStep.FAILED
         error = "" if step is LogStep.DELIVERED else category
-        yield LogEntry(at, step=step, attempt=number, max_attempts=most, error=error, **about[seq], **late)
+        yield LogEntry(
+            at, step=step, attempt=number, max_attempts=max_attempts, error=error, **entry_fields[seq], **expiry_fields
+        )
 
 
-def _looping(rows: Sequence[Row], parents: dict[int, bytes]) -> Iterator[ProblemGroup]:
+def _find_loops(rows: Sequence[Row], parents: dict[int, bytes]) -> Iterator[ProblemGroup]:
     """Find handlers that keep enqueuing their own jobs."""
     links = [
         JobLink(bytes(job), parents.get(seq), handler, bytes(payload))
@@ -124,62 +140,68 @@ def _looping(rows: Sequence[Row], parents: dict[int, bytes]) -> Iterator[Problem
         yield ProblemGroup((finding,), LoggedDelivery("", f"handler {handler}", ()), count, 0, of_destination=True)
 
 
-def _doubled(tx: Tx, rows: Sequence[Row], reusable: set[int]) -> Iterator[ProblemGroup]:
+def _find_duplicates(tx: Tx, rows: Sequence[Row], reusable_seqs: set[int]) -> Iterator[ProblemGroup]:
     """Find work that two producers or two schedules both enqueue."""
     names = ScopeFormatter(tx)
     accepted = [
-        AcceptedDelivery(seq, at, _label(names, handler, tenant, destination), key, _payload(payload))
+        AcceptedDelivery(seq, at, _label(names, handler, tenant, destination), key, _payload_hex(payload))
         for seq, _, handler, tenant, destination, key, payload, _, _, at in rows
-        if seq not in reusable
+        if seq not in reusable_seqs
     ]
-    repeats: dict[int, tuple[int, str]] = {}
-    for seq, at, producer in tx.rows(sql("doctor_repeats"), (rows[-1][0], _ATTEMPTS)):
-        repeats[seq] = min((at, producer), repeats.get(seq, (at, producer)))
+    duplicates: dict[int, tuple[int, str]] = {}
+    for seq, at, producer in tx.rows(sql("doctor_repeats"), (rows[-1][0], _MAX_ATTEMPTS)):
+        duplicates[seq] = min((at, producer), duplicates.get(seq, (at, producer)))
     schedules = [name for (name,) in tx.rows(sql("doctor_schedules"), (NEWEST,))]
-    for to, count, finding in doubled(accepted, repeats, schedules):
-        yield ProblemGroup((finding,), LoggedDelivery("", to, ()), count, 0, of_destination=True)
+    for destination, count, finding in doubled(accepted, duplicates, schedules):
+        yield ProblemGroup((finding,), LoggedDelivery("", destination, ()), count, 0, of_destination=True)
 
 
-def _unserved(tx: Tx, now: int) -> Iterator[ProblemGroup]:
+def _find_unserved(tx: Tx, now: int) -> Iterator[ProblemGroup]:
     """Find work that no running worker can handle."""
-    live = tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS))
-    served = {(handler, version) for routes, _ in live for handler, version in json.loads(routes)}
+    live_workers = tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS))
+    served_routes = {(handler, version) for routes, _ in live_workers for handler, version in json.loads(routes)}
     for (route,) in tx.rows(sql("routes_waiting"), (ROUTES,)):
         handler, version = tx.rows(sql("route_name"), (route,))[0]
-        if (handler, version) in served:
+        if (handler, version) in served_routes:
             continue
-        waiting = tx.rows(sql("route_waiting"), (route, _WAITING))[0][0]
-        none = "no worker is running" if not live else f"no running worker handles envelope version {version}"
-        finding = DoctorFinding(Rule.NO_WORKER, none, "redrive envelope list" if live else "redrive worker")
-        yield ProblemGroup((finding,), LoggedDelivery("", f"handler {handler}", ()), waiting, 0, of_destination=True)
+        waiting_count = tx.rows(sql("route_waiting"), (route, _MAX_WAITING))[0][0]
+        evidence = (
+            "no worker is running" if not live_workers else f"no running worker handles envelope version {version}"
+        )
+        finding = DoctorFinding(Rule.NO_WORKER, evidence, "redrive envelope list" if live_workers else "redrive worker")
+        yield ProblemGroup(
+            (finding,), LoggedDelivery("", f"handler {handler}", ()), waiting_count, 0, of_destination=True
+        )
 
 
-def _stuck(tx: Tx, now: int) -> Iterator[ProblemGroup]:
+def _find_stuck_plans(tx: Tx, now: int) -> Iterator[ProblemGroup]:
     """Find stalled replay plans that still have dead letters to replay."""
-    for view in redrives.listed(tx, limit=_PLANS):
-        stuck = _why_stuck(view, now) if view.progress.to_go else None
-        dead = tx.rows(sql("doctor_left"), (view.number,))[0][0] if stuck else 0
-        if stuck is not None and dead:
-            finding = DoctorFinding(Rule.STUCK_PLAN, *stuck)
-            yield ProblemGroup((finding,), LoggedDelivery("", f"plan {view.id}", ()), dead, 0, of_destination=True)
+    for view in redrives.listed(tx, limit=_MAX_PLANS):
+        reason = _stuck_reason(view, now) if view.progress.to_go else None
+        dead_count = tx.rows(sql("doctor_left"), (view.number,))[0][0] if reason else 0
+        if reason is not None and dead_count:
+            finding = DoctorFinding(Rule.STUCK_PLAN, *reason)
+            yield ProblemGroup(
+                (finding,), LoggedDelivery("", f"plan {view.id}", ()), dead_count, 0, of_destination=True
+            )
 
 
-def _why_stuck(view: RedriveView, now: int) -> tuple[str, str] | None:
+def _stuck_reason(view: RedriveView, now: int) -> tuple[str, str] | None:
     """Return the reason a plan is stuck and a command to run, or None if it is not stuck."""
     approval_ended = view.state is ReplayState.HALTED and not view.may_resume(now)
     if approval_ended or view.standing(now) is ReplayState.EXPIRED:
         if now - view.expires_at >= DAY:
             return None
-        what = "its approval expired" if approval_ended else "it expired"
-        return f"{what} at {clock(view.expires_at)}, before the replay finished", chosen_again(view.selection)
+        cause = "its approval expired" if approval_ended else "it expired"
+        return f"{cause} at {clock(view.expires_at)}, before the replay finished", chosen_again(view.selection)
     if view.awaits_approval and 2 * now > view.created_at + view.expires_at:
-        until = f"since {clock(view.created_at)}, expires at {clock(view.expires_at)}"
-        return f"awaiting approval {until}", f"redrive plan approve {view.id} --reason ..."
+        period_text = f"since {clock(view.created_at)}, expires at {clock(view.expires_at)}"
+        return f"awaiting approval {period_text}", f"redrive plan approve {view.id} --reason ..."
     since = view.decided_at or view.started_at or now
     if view.state is ReplayState.HALTED and now - since > HOUR:
-        why = f"halted since {clock(since)}: {view.decided_why}"
-        return why, f"redrive release resume {view.id} --reason ..."
+        reason = f"halted since {clock(since)}: {view.decided_why}"
+        return reason, f"redrive release resume {view.id} --reason ..."
     if view.state is ReplayState.RELEASING and now - since > HOUR + view.selected * view.pace.interval_ns // 500:
-        why = f"releasing since {clock(since)}, more than twice as long as expected at its rate"
-        return why, f"redrive release watch {view.id}"
+        reason = f"releasing since {clock(since)}, more than twice as long as expected at its rate"
+        return reason, f"redrive release watch {view.id}"
     return None

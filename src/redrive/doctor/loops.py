@@ -26,23 +26,27 @@ class JobLink(NamedTuple):
 
 def loops(links: Sequence[JobLink]) -> Iterator[tuple[str, int, DoctorFinding]]:
     """Yield each looping handler with the number of its jobs in its longest chain, and the finding."""
-    longest: dict[str, tuple[int, int, bytes]] = {}
-    for link, jobs, same in _repetitions(links):
-        if same >= SAME_PAYLOAD or jobs >= ANY_PAYLOAD:
-            found = (jobs, same, link.job)
-            longest[link.handler] = max(found, longest.get(link.handler, found))
-    for handler, (jobs, same, last) in sorted(longest.items()):
-        payloads = f"{same:,} with the same payload" if same > 1 else "with changing payloads"
-        evidence = f"re-enqueues itself: a chain of {jobs:,} jobs, {payloads}, each with a new retry budget"
-        yield handler, jobs, DoctorFinding(Rule.ENQUEUE_LOOP, evidence, f"redrive timeline {to_text('dlv', last)}")
+    longest_chains: dict[str, tuple[int, int, bytes]] = {}
+    for link, job_count, same_count in _repetitions(links):
+        if same_count >= SAME_PAYLOAD or job_count >= ANY_PAYLOAD:
+            chain = (job_count, same_count, link.job)
+            longest_chains[link.handler] = max(chain, longest_chains.get(link.handler, chain))
+    for handler, (job_count, same_count, last_job) in sorted(longest_chains.items()):
+        payload_text = f"{same_count:,} with the same payload" if same_count > 1 else "with changing payloads"
+        evidence = f"re-enqueues itself: a chain of {job_count:,} jobs, {payload_text}, each with a new retry budget"
+        yield (
+            handler,
+            job_count,
+            DoctorFinding(Rule.ENQUEUE_LOOP, evidence, f"redrive timeline {to_text('dlv', last_job)}"),
+        )
 
 
 def _repetitions(links: Sequence[JobLink]) -> Iterator[tuple[JobLink, int, int]]:
     """Yield each job with the numbers of jobs in its chain that share its handler, and also its payload."""
-    known = {link.job for link in links}
+    job_ids = {link.job for link in links}
     children: dict[bytes | None, list[JobLink]] = defaultdict(list)
     for link in links:
-        children[link.parent if link.parent in known else None].append(link)
+        children[link.parent if link.parent in job_ids else None].append(link)
     handlers, payloads = Counter[str](), Counter[tuple[str, bytes]]()
     stack = [(link, 1) for link in children[None]]  # depth first: 1 enters a job and -1 leaves it
     while stack:

@@ -31,10 +31,10 @@ COLUMNS: Final[Mapping[str, str]] = {
     "error": "reason",
 }
 """The documented columns and their aliases."""
-_NAMES: Final = {column: (plain(column), *others.split()) for column, others in COLUMNS.items()}
-_LOOKED: Final = 1_000
+_NAMES: Final = {column: (plain(column), *aliases.split()) for column, aliases in COLUMNS.items()}
+_SAMPLE_ROWS: Final = 1_000
 """Number of rows sampled to detect the log format."""
-_SHORTEST: Final = 10
+_MIN_ROW_BYTES: Final = 10
 """Minimum size of an entry in bytes: a time and an ID."""
 
 
@@ -62,48 +62,52 @@ class LogReader:
 
     def entries(self, data: bytes) -> list[LogEntry]:
         """Parse a file into entries. Raises :class:`InvalidInput`, naming the line, for invalid input."""
-        theirs = {plain(name): plain(column) for column, name in self.columns.items()}
+        renames = {plain(name): plain(column) for column, name in self.columns.items()}
         if unknown := [column for column in self.columns if column not in COLUMNS]:
             raise InvalidInput(
                 f"{unknown[0]} is not a known column", param="column", hint=f"use one of: {', '.join(COLUMNS)}"
             )
-        known = _KNOWN | set(theirs)
+        known_columns = _KNOWN_COLUMNS | set(renames)
         text = decoded(data)
-        rows = read(text, known, self.notes)
-        if theirs:
-            rows = (LogRow(row.place, {theirs.get(name, name): it for name, it in row.cells.items()}) for row in rows)
-        first = next(rows, None)
-        if first is None:
+        rows = read(text, known_columns, self.notes)
+        if renames:
+            rows = (
+                LogRow(row.place, {renames.get(name, name): cell for name, cell in row.cells.items()}) for row in rows
+            )
+        first_row = next(rows, None)
+        if first_row is None:
             raise InvalidInput("the file has a header but no entries", param="from")
-        queue = self.queue or (LogFormat.COLUMNS if theirs else _queue_of(read(text, known, []), first))
-        if queue is LogFormat.COLUMNS and len(data) > _SHORTEST * MAX_ENTRIES:
+        queue = self.queue or (
+            LogFormat.COLUMNS if renames else _detect_queue(read(text, known_columns, []), first_row)
+        )
+        if queue is LogFormat.COLUMNS and len(data) > _MIN_ROW_BYTES * MAX_ENTRIES:
             # Each row is one entry, and counting rows is much faster than parsing them.
-            check_count(sum(1 for _ in itertools.islice(read(text, known, []), MAX_ENTRIES + 1)))
-        found: list[LogEntry] = []
-        passed: list[str] = []
-        for row in itertools.chain([first], rows):
-            made = _MEANINGS[queue](row, self.day_first)
-            if not made and queue is LogFormat.COLUMNS:
-                passed.append(row.place)
-            found += made
-            check_count(len(found))
-        if passed:
-            self.notes.append(f"skipped rows with no time and no ID ({len(passed):,}): {passed[0]}")
-        if not found:
+            check_count(sum(1 for _ in itertools.islice(read(text, known_columns, []), MAX_ENTRIES + 1)))
+        entries: list[LogEntry] = []
+        skipped_rows: list[str] = []
+        for row in itertools.chain([first_row], rows):
+            row_entries = _ROW_PARSERS[queue](row, self.day_first)
+            if not row_entries and queue is LogFormat.COLUMNS:
+                skipped_rows.append(row.place)
+            entries += row_entries
+            check_count(len(entries))
+        if skipped_rows:
+            self.notes.append(f"skipped rows with no time and no ID ({len(skipped_rows):,}): {skipped_rows[0]}")
+        if not entries:
             raise InvalidInput(
                 f"no row of the log file matches the {queue} format",
                 param="from",
-                hint=f"its first row has: {', '.join(first.cells)}",
+                hint=f"its first row has: {', '.join(first_row.cells)}",
             )
-        return found
+        return entries
 
 
-def _queue_of(rows: Iterable[LogRow], first: LogRow) -> LogFormat:
-    for row in itertools.islice(rows, _LOOKED):
-        for queue, recognised in _RECOGNISED.items():
-            if recognised(row):
+def _detect_queue(rows: Iterable[LogRow], first_row: LogRow) -> LogFormat:
+    for row in itertools.islice(rows, _SAMPLE_ROWS):
+        for queue, matches_format in _DETECTORS.items():
+            if matches_format(row):
                 return queue
-    names = ", ".join(first.cells)
+    names = ", ".join(first_row.cells)
     raise InvalidInput(
         f"the log needs a job ID column and a time column; found: {names}",
         param="from",
@@ -124,22 +128,22 @@ class _EntryBuilder:
         """Parse the time in the first non-empty column of ``names``."""
         return instant(self._row.get(*names), self._row.place, day_first=self._day_first)
 
-    def add(self, at: int | None, step: LogStep, attempt: int | None = None, **more: Any) -> None:
+    def add(self, at: int | None, step: LogStep, attempt: int | None = None, **extra_fields: Any) -> None:
         """Add an entry, unless ``at`` is None."""
         if at is not None:
-            self.made.append(LogEntry(at, step=step, attempt=attempt or None, **{**self._common, **more}))
+            self.made.append(LogEntry(at, step=step, attempt=attempt or None, **{**self._common, **extra_fields}))
 
 
-def _due(row: LogRow, day_first: bool | None, *names: str) -> int | None:
+def _parse_deadline(row: LogRow, day_first: bool | None, *names: str) -> int | None:
     """Parse a due time or expiry time. None means never."""
     return deadline(row.get(*names), row.place, day_first=day_first)
 
 
-def _columns(row: LogRow, day_first: bool | None) -> list[LogEntry]:
+def _parse_columns(row: LogRow, day_first: bool | None) -> list[LogEntry]:
     job = name(row.get(*_NAMES["id"]) or "", row.place)
-    make = _EntryBuilder(row, day_first, job)
+    builder = _EntryBuilder(row, day_first, job)
     try:
-        at = make.at(*_NAMES["time"])
+        at = builder.at(*_NAMES["time"])
     except InvalidInput:
         if job:
             raise
@@ -148,22 +152,22 @@ def _columns(row: LogRow, day_first: bool | None) -> list[LogEntry]:
         return []  # a row of totals, units or remarks
     if at is None or not job:
         raise InvalidInput(f"{row.place} has no {'time' if job else 'id'}", param="from")
-    what = row.get(*_NAMES["what"])
-    words = ("event", "destination", "producer", "release", "replay_of", "error")
-    make.add(
+    status = row.get(*_NAMES["what"])
+    text_columns = ("event", "destination", "producer", "release", "replay_of", "error")
+    builder.add(
         at,
-        LogStep.STARTED if what is None else step(what, row.place),
+        LogStep.STARTED if status is None else step(status, row.place),
         number(row.get(*_NAMES["attempt"])),
-        **{column: row.text(*_NAMES[column]) for column in words},
+        **{column: row.text(*_NAMES[column]) for column in text_columns},
         payload=digest(row.get(*_NAMES["payload"])),
         max_attempts=number(row.get(*_NAMES["max_attempts"])),
-        retry_at=_due(row, day_first, *_NAMES["retry_at"]),
-        expires_at=_due(row, day_first, *_NAMES["expires_at"]),
+        retry_at=_parse_deadline(row, day_first, *_NAMES["retry_at"]),
+        expires_at=_parse_deadline(row, day_first, *_NAMES["expires_at"]),
     )
-    return make.made
+    return builder.made
 
 
-def _bullmq(row: LogRow, day_first: bool | None) -> list[LogEntry]:
+def _parse_bullmq(row: LogRow, day_first: bool | None) -> list[LogEntry]:
     """Read a job in ``job.toJSON()`` format, or a ``QueueEvents`` line."""
     event = row.text("event", "type")
     job = row.text("jobid") or ("" if event else row.text("id"))
@@ -171,8 +175,8 @@ def _bullmq(row: LogRow, day_first: bool | None) -> list[LogEntry]:
         return []
     queue = row.text("queuequalifiedname", "queuename", "queue")
     options = row.inner("opts")
-    tried = number(row.get("attemptsmade", "atm"))
-    make = _EntryBuilder(
+    attempts_made = number(row.get("attemptsmade", "atm"))
+    builder = _EntryBuilder(
         row,
         day_first,
         f"{queue}:{job}" if queue else job,
@@ -183,20 +187,22 @@ def _bullmq(row: LogRow, day_first: bool | None) -> list[LogEntry]:
         error=row.text("failedreason")[:80],
     )
     if event:
-        return _bullmq_event(row, make, event, tried)
-    make.add(make.at("timestamp"), LogStep.ENQUEUED, error="")
-    ended = make.at("finishedon")
-    if ended is None:
-        make.add(make.at("processedon"), LogStep.FAILED if tried else LogStep.STARTED, tried)
-        return make.made
+        return _parse_bullmq_event(row, builder, event, attempts_made)
+    builder.add(builder.at("timestamp"), LogStep.ENQUEUED, error="")
+    ended_at = builder.at("finishedon")
+    if ended_at is None:
+        builder.add(builder.at("processedon"), LogStep.FAILED if attempts_made else LogStep.STARTED, attempts_made)
+        return builder.made
     # A job that eventually succeeded may keep an earlier failure reason, so count the stack traces (one per failure).
     traces = parsed(row.get("stacktrace"))
     failed = bool(row.get("failedreason")) and row.get("returnvalue") in (None, "null")
-    most = number(options.get("stacktracelimit"))  # BullMQ keeps at most this many traces
-    kept = tried if most is None or tried is None else min(most, tried)
-    failed = failed and not (isinstance(traces, list) and kept is not None and len(traces) < kept)
-    make.add(ended, LogStep.FAILED if failed else LogStep.DELIVERED, tried, **({} if failed else {"error": ""}))
-    return make.made
+    trace_limit = number(options.get("stacktracelimit"))  # BullMQ keeps at most this many traces
+    max_traces = attempts_made if trace_limit is None or attempts_made is None else min(trace_limit, attempts_made)
+    failed = failed and not (isinstance(traces, list) and max_traces is not None and len(traces) < max_traces)
+    builder.add(
+        ended_at, LogStep.FAILED if failed else LogStep.DELIVERED, attempts_made, **({} if failed else {"error": ""})
+    )
+    return builder.made
 
 
 _BULLMQ_EVENTS: Final = {
@@ -208,19 +214,19 @@ _BULLMQ_EVENTS: Final = {
 }
 
 
-def _bullmq_event(row: LogRow, make: _EntryBuilder, event: str, tried: int | None) -> list[LogEntry]:
-    at = make.at("timestamp", "time", "ts")
+def _parse_bullmq_event(row: LogRow, builder: _EntryBuilder, event: str, attempts_made: int | None) -> list[LogEntry]:
+    at = builder.at("timestamp", "time", "ts")
     if at is None and (stamp := row.text("id").partition("-")[0]):  # a stream entry's ID starts with its time
         at = instant(stamp, row.place)
     if event in _BULLMQ_EVENTS:
         # A finished job that is waiting again was retried manually.
-        again = event == "waiting" and row.text("prev") in ("failed", "completed")
-        more = {"replay_of": make.job} if again else {}
-        make.add(at, _BULLMQ_EVENTS[event], tried, **more)
-    return make.made
+        is_manual_retry = event == "waiting" and row.text("prev") in ("failed", "completed")
+        replay_fields = {"replay_of": builder.job} if is_manual_retry else {}
+        builder.add(at, _BULLMQ_EVENTS[event], attempts_made, **replay_fields)
+    return builder.made
 
 
-def _celery(row: LogRow, day_first: bool | None) -> list[LogEntry]:
+def _parse_celery(row: LogRow, day_first: bool | None) -> list[LogEntry]:
     """Read a Celery task event, a Flower task or a django-celery-results row."""
     job = row.text("uuid", "taskid")
     if not job:
@@ -228,60 +234,60 @@ def _celery(row: LogRow, day_first: bool | None) -> list[LogEntry]:
     parent = row.text("parentid", "parent")
     retries = number(row.get("retries"))
     attempt = None if retries is None else retries + 1
-    make = _EntryBuilder(
+    builder = _EntryBuilder(
         row,
         day_first,
         job,
         destination=row.text("name", "taskname"),
-        payload=digest("".join(part for part in (_called(row, "args"), _called(row, "kwargs")) if part)),
+        payload=digest("".join(part for part in (_argument_text(row, "args"), _argument_text(row, "kwargs")) if part)),
         producer=row.text("periodictaskname"),
         replay_of="" if parent == job else parent,  # a retry is its own parent
-        retry_at=_due(row, day_first, "eta"),
-        expires_at=_due(row, day_first, "expires"),
-        error=next((name for name in _RAISED.findall(row.text("exception")) if name != "Retry"), "")
+        retry_at=_parse_deadline(row, day_first, "eta"),
+        expires_at=_parse_deadline(row, day_first, "expires"),
+        error=next((name for name in _EXCEPTION_NAME.findall(row.text("exception")) if name != "Retry"), "")
         or row.inner("result").text("exctype")[:80],
     )
     kind = row.text("type")
     if kind.startswith("task-"):
-        at = make.at("timestamp")
+        at = builder.at("timestamp")
         if kind == "task-sent":
-            make.add(at, LogStep.ENQUEUED, producer=row.text("hostname").rpartition("@")[2])  # gen<pid>@host
+            builder.add(at, LogStep.ENQUEUED, producer=row.text("hostname").rpartition("@")[2])  # gen<pid>@host
         elif kind == "task-received":  # task-started has no attempt number
-            make.add(at, LogStep.STARTED, attempt)
+            builder.add(at, LogStep.STARTED, attempt)
         elif kind in ("task-retried", "task-failed"):
-            make.add(at, LogStep.FAILED, attempt)
+            builder.add(at, LogStep.FAILED, attempt)
         elif kind == "task-succeeded":
-            make.add(at, LogStep.DELIVERED, attempt)
-        return make.made
-    make.add(make.at("sent", "datecreated"), LogStep.ENQUEUED, error="")
-    make.add(make.at("started", "received", "datestarted"), LogStep.STARTED, attempt, error="")
+            builder.add(at, LogStep.DELIVERED, attempt)
+        return builder.made
+    builder.add(builder.at("sent", "datecreated"), LogStep.ENQUEUED, error="")
+    builder.add(builder.at("started", "received", "datestarted"), LogStep.STARTED, attempt, error="")
     state = plain(row.text("state", "status")).upper()
     if state in ("FAILURE", "RETRY"):
-        make.add(make.at("failed", "retried", "datedone", "timestamp"), LogStep.FAILED, attempt)
+        builder.add(builder.at("failed", "retried", "datedone", "timestamp"), LogStep.FAILED, attempt)
     elif state == "SUCCESS":
-        make.add(make.at("succeeded", "datedone", "timestamp"), LogStep.DELIVERED, attempt, error="")
-    return make.made
+        builder.add(builder.at("succeeded", "datedone", "timestamp"), LogStep.DELIVERED, attempt, error="")
+    return builder.made
 
 
-_RAISED: Final = re.compile(r"(\w{1,80})\(")
+_EXCEPTION_NAME: Final = re.compile(r"(\w{1,80})\(")
 """Matches the exception names in ``Retry(Retry(...), ConnectionError('refused'), 180)``."""
 
 
-def _called(row: LogRow, what: str) -> str:
-    text = row.text(what, f"task{what}").strip("\"'")
+def _argument_text(row: LogRow, column: str) -> str:
+    text = row.text(column, f"task{column}").strip("\"'")
     return "" if text in ("", "()", "[]", "{}", "None") else text
 
 
-def _sidekiq(row: LogRow, day_first: bool | None) -> list[LogEntry]:
+def _parse_sidekiq(row: LogRow, day_first: bool | None) -> list[LogEntry]:
     """Read a job from Sidekiq's dead set or retry set, or a line of its JSON log."""
     context = row.inner("ctx")
     source = context if context.cells else row
-    wrapped = _active_job(row)
+    wrapped = _unwrap_active_job(row)
     job = wrapped.text("jobid") or source.text("jid")
     if not job:
         return []
     retries = {"true": 25, "false": 0}.get(row.text("retry").lower(), number(row.get("retry")))
-    make = _EntryBuilder(
+    builder = _EntryBuilder(
         row,
         day_first,
         job,
@@ -290,18 +296,20 @@ def _sidekiq(row: LogRow, day_first: bool | None) -> list[LogEntry]:
         max_attempts=None if retries is None else retries + 1,
         error=row.text("errorclass")[:80],
     )
-    what = {"start": LogStep.STARTED, "done": LogStep.DELIVERED, "fail": LogStep.FAILED}.get(row.text("msg", "message"))
-    if what is not None:
-        make.add(make.at("ts", "timestamp", "time"), what)
-        return make.made
-    make.add(make.at("createdat", "enqueuedat"), LogStep.ENQUEUED, error="")
-    make.add(make.at("failedat"), LogStep.FAILED, 1)
+    logged_step = {"start": LogStep.STARTED, "done": LogStep.DELIVERED, "fail": LogStep.FAILED}.get(
+        row.text("msg", "message")
+    )
+    if logged_step is not None:
+        builder.add(builder.at("ts", "timestamp", "time"), logged_step)
+        return builder.made
+    builder.add(builder.at("createdat", "enqueuedat"), LogStep.ENQUEUED, error="")
+    builder.add(builder.at("failedat"), LogStep.FAILED, 1)
     if count := number(row.get("retrycount")):
-        make.add(make.at("retriedat"), LogStep.FAILED, count + 1)
-    return make.made
+        builder.add(builder.at("retriedat"), LogStep.FAILED, count + 1)
+    return builder.made
 
 
-def _active_job(row: LogRow) -> LogRow:
+def _unwrap_active_job(row: LogRow) -> LogRow:
     """Unwrap an Active Job job. Its ID is stable, whereas Sidekiq's changes on each Active Job retry."""
     arguments = parsed(row.get("args"))
     if "ActiveJob" in row.text("class") and isinstance(arguments, list) and arguments:
@@ -309,41 +317,41 @@ def _active_job(row: LogRow) -> LogRow:
     return LogRow(row.place, {})
 
 
-def _sqs(row: LogRow, day_first: bool | None) -> list[LogEntry]:
+def _parse_sqs(row: LogRow, day_first: bool | None) -> list[LogEntry]:
     """Read a message in ``receive-message`` or Lambda format. Each row is one receipt."""
     job = row.text("messageid")
     if not job:
         return []
     cells = {**row.cells, **row.inner("attributes").cells}
     cells |= {name.removeprefix("attributes"): value for name, value in row.cells.items()}
-    every = LogRow(row.place, cells)
-    body = every.inner("body")
-    make = _EntryBuilder(
-        every,
+    merged_row = LogRow(row.place, cells)
+    body = merged_row.inner("body")
+    builder = _EntryBuilder(
+        merged_row,
         day_first,
         job,
-        destination=every.text("eventsourcearn", "queueurl", "queue").replace("/", ":").rpartition(":")[2],
+        destination=merged_row.text("eventsourcearn", "queueurl", "queue").replace("/", ":").rpartition(":")[2],
         # Ignore the SNS envelope, whose timestamp and signature differ each time.
-        payload=digest(body.get("message") if body.get("topicarn") else every.get("body")),
-        producer=every.text("senderid"),
+        payload=digest(body.get("message") if body.get("topicarn") else merged_row.get("body")),
+        producer=merged_row.text("senderid"),
     )
-    received = number(every.get("approximatereceivecount", "receivecount"))
-    make.add(make.at("senttimestamp"), LogStep.ENQUEUED)
-    at = make.at("timestamp", "time", "receivedat", "ts") or make.at("approximatefirstreceivetimestamp")
-    if at is None and received:
-        at = make.at("senttimestamp")
-    make.add(at, LogStep.STARTED, received)
-    return make.made
+    receive_count = number(merged_row.get("approximatereceivecount", "receivecount"))
+    builder.add(builder.at("senttimestamp"), LogStep.ENQUEUED)
+    at = builder.at("timestamp", "time", "receivedat", "ts") or builder.at("approximatefirstreceivetimestamp")
+    if at is None and receive_count:
+        at = builder.at("senttimestamp")
+    builder.add(at, LogStep.STARTED, receive_count)
+    return builder.made
 
 
-_MEANINGS: Final[Mapping[LogFormat, Callable[[LogRow, bool | None], list[LogEntry]]]] = {
-    LogFormat.COLUMNS: _columns,
-    LogFormat.BULLMQ: _bullmq,
-    LogFormat.CELERY: _celery,
-    LogFormat.SIDEKIQ: _sidekiq,
-    LogFormat.SQS: _sqs,
+_ROW_PARSERS: Final[Mapping[LogFormat, Callable[[LogRow, bool | None], list[LogEntry]]]] = {
+    LogFormat.COLUMNS: _parse_columns,
+    LogFormat.BULLMQ: _parse_bullmq,
+    LogFormat.CELERY: _parse_celery,
+    LogFormat.SIDEKIQ: _parse_sidekiq,
+    LogFormat.SQS: _parse_sqs,
 }
-_RECOGNISED: Final[Mapping[LogFormat, Callable[[LogRow], bool]]] = {
+_DETECTORS: Final[Mapping[LogFormat, Callable[[LogRow], bool]]] = {
     LogFormat.SQS: lambda row: bool(
         row.get("messageid") and row.get("attributes", "receipthandle", "approximatereceivecount", "md5ofbody")
     ),
@@ -358,11 +366,11 @@ _RECOGNISED: Final[Mapping[LogFormat, Callable[[LogRow], bool]]] = {
     ),
     LogFormat.COLUMNS: lambda row: not any(row.cells.keys().isdisjoint(_NAMES[column]) for column in ("id", "time")),
 }
-_OTHERS: Final = """
+_QUEUE_COLUMNS: Final = """
     jid class createdat enqueuedat failedat retriedat retrycount
     uuid name taskname datecreated datedone received started succeeded
     senttimestamp approximatereceivecount attributes receipthandle
     attemptsmade processedon finishedon failedreason opts
 """
-_KNOWN: Final = frozenset(_OTHERS.split()).union(*_NAMES.values())
+_KNOWN_COLUMNS: Final = frozenset(_QUEUE_COLUMNS.split()).union(*_NAMES.values())
 """Column names used to locate a CSV header."""

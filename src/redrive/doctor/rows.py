@@ -20,15 +20,15 @@ from redrive.errors import InvalidInput
 MAX_BYTES: Final = 100 * 1024 * 1024
 """Maximum file size."""
 _SEPARATORS: Final = ",;\t|"
-_HEAD: Final = 50
+_HEADER_SEARCH_LINES: Final = 50
 """Number of lines searched for the CSV header."""
 _NO_NAME: Final = frozenset('{":')
 """Characters that occur in JSON but not in column names."""
 _LOG_HEAD: Final = 20_000
 """Number of characters searched for the start of JSON after leading text."""
-_LISTS: Final = ("messages", "records", "tasks", "jobs", "items")
+_LIST_KEYS: Final = ("messages", "records", "tasks", "jobs", "items")
 """Keys under which SQS, Lambda, Flower and custom exports store the list of entries."""
-_OWN: Final = frozenset(("id", "jobid", "messageid", "uuid", "jid", "time", "timestamp"))
+_ENTRY_KEYS: Final = frozenset(("id", "jobid", "messageid", "uuid", "jid", "time", "timestamp"))
 """Keys that distinguish an entry from a document that wraps a list of entries."""
 _BETWEEN: Final = re.compile(r"[\s,\x1e\]]*")
 _OBJECT: Final = re.compile(r'\{\s*"')
@@ -36,7 +36,7 @@ _FENCE: Final = re.compile(r"^[ \t]*```[^{[\n]*$", re.MULTILINE)
 """A Markdown code fence around a pasted log."""
 _LIST: Final = re.compile(r"\[\s*(?=\{)")
 """The start of a JSON array of objects."""
-_PACKED: Final = {
+_BINARY_SIGNATURES: Final = {
     b"\x1f\x8b": "compressed",
     b"\x28\xb5\x2f\xfd": "compressed",
     b"PK\x03\x04": "a spreadsheet or an archive",
@@ -94,19 +94,19 @@ def read(data: bytes | str, known: Collection[str], notes: list[str]) -> Iterato
     Skipped input is reported in ``notes``. Raises :class:`InvalidInput` if the file has no supported format.
     """
     text = decoded(data) if isinstance(data, bytes) else data
-    start = _VISIBLE.search(text)
-    if not start:
-        raise _refused("the file is empty", None)
+    first_char = _VISIBLE.search(text)
+    if not first_char:
+        raise _input_error("the file is empty", None)
     if (events := celery_text.events(text, notes)) is not None:
-        return (LogRow(place, named(event)) for place, event in events)
-    if start[0] in "{[":
-        return _json(text, notes)
-    head = _head(text, known)
-    if head.known >= 2:
-        return _csv(text, head, notes)
+        return (LogRow(location, named(event)) for location, event in events)
+    if first_char[0] in "{[":
+        return _read_json(text, notes)
+    header = _find_header(text, known)
+    if header.known >= 2:
+        return _read_csv(text, header, notes)
     if _OBJECT.search(text, 0, _LOG_HEAD):
-        return _json(text, notes)
-    raise _refused(
+        return _read_json(text, notes)
+    raise _input_error(
         f"found no header with at least two known columns; the first line is: {text.strip().splitlines()[0][:200]}",
         "map your columns with --column time=NAME --column id=NAME",
     )
@@ -114,9 +114,9 @@ def read(data: bytes | str, known: Collection[str], notes: list[str]) -> Iterato
 
 def decoded(data: bytes) -> str:
     """Decode a file and normalize its line endings. Raises :class:`InvalidInput` for a binary format."""
-    for mark, kind in _PACKED.items():
-        if data.startswith(mark):
-            raise _refused(f"the file is {kind}", "unpack it, or save it as CSV")
+    for signature, kind in _BINARY_SIGNATURES.items():
+        if data.startswith(signature):
+            raise _input_error(f"the file is {kind}", "unpack it, or save it as CSV")
     data = as_utf8(data)
     head = data[:1000]
     for encoding, zeros in (("utf-16-le", head[1::2]), ("utf-16-be", head[::2])):  # no byte order mark
@@ -141,71 +141,71 @@ class _CsvHeader:
     cells: list[str]
 
 
-def _head(text: str, known: Collection[str]) -> _CsvHeader:
-    top = text.split("\n", _HEAD)[:_HEAD]
+def _find_header(text: str, known_columns: Collection[str]) -> _CsvHeader:
+    first_lines = text.split("\n", _HEADER_SEARCH_LINES)[:_HEADER_SEARCH_LINES]
 
-    def known_of(cells: Sequence[str]) -> int:
-        return len({plain(cell) for cell in cells if _NO_NAME.isdisjoint(cell)}.intersection(known))
+    def count_known(cells: Sequence[str]) -> int:
+        return len({plain(cell) for cell in cells if _NO_NAME.isdisjoint(cell)}.intersection(known_columns))
 
     return max(
         (
-            _CsvHeader(known_of(cells), separator, line, cells)
+            _CsvHeader(count_known(cells), separator, line, cells)
             for separator in _SEPARATORS
-            for line, cells in _cells(top, separator)
+            for line, cells in _split_rows(first_lines, separator)
         ),
-        key=lambda head: (head.known, -head.line),
+        key=lambda header: (header.known, -header.line),
     )
 
 
-def _csv(text: str, head: _CsvHeader, notes: list[str]) -> Iterator[LogRow]:
-    names = [plain(cell) for cell in head.cells]
+def _read_csv(text: str, header: _CsvHeader, notes: list[str]) -> Iterator[LogRow]:
+    names = [plain(cell) for cell in header.cells]
     lines = text.split("\n")
-    shortest = 0
-    for line, cells in _cells(lines, head.separator, head.line, len(names)):
-        if cells == head.cells or not "".join(cells).strip():
+    min_width = 0
+    for line, cells in _split_rows(lines, header.separator, header.line, len(names)):
+        if cells == header.cells or not "".join(cells).strip():
             continue
-        if line == len(lines) and len(cells) < shortest:  # too few cells and no trailing newline
+        if line == len(lines) and len(cells) < min_width:  # too few cells and no trailing newline
             notes.append(f"line {line} was skipped because it appears to be cut off")
             return
-        shortest = min(shortest or len(cells), len(cells))
+        min_width = min(min_width or len(cells), len(cells))
         yield LogRow(f"line {line}", dict(zip(names, cells, strict=False)))
 
 
-def _cells(
-    lines: Sequence[str], separator: str, at: int = 0, width: int = sys.maxsize
+def _split_rows(
+    lines: Sequence[str], separator: str, position: int = 0, width: int = sys.maxsize
 ) -> Iterator[tuple[int, list[str]]]:
-    """Yield the rows after line ``at``, each with the number of its last line.
+    """Yield the rows after line ``position``, each with the number of its last line.
 
     A quoted cell may span lines, but many logs do not quote at all. An opening quote is therefore treated as text if it
     is never closed, or if the lines it would enclose are themselves rows of ``width`` cells.
     """
 
-    def read() -> Iterator[list[str]]:
-        return csv.reader(following(), delimiter=separator, strict=True)
+    def new_reader() -> Iterator[list[str]]:
+        return csv.reader(remaining_lines(), delimiter=separator, strict=True)
 
-    def following() -> Iterator[str]:
-        nonlocal at
-        while at < len(lines):
-            at += 1
-            yield lines[at - 1] + "\n"
+    def remaining_lines() -> Iterator[str]:
+        nonlocal position
+        while position < len(lines):
+            position += 1
+            yield lines[position - 1] + "\n"
 
-    before = csv.field_size_limit(MAX_BYTES)
+    old_limit = csv.field_size_limit(MAX_BYTES)
     try:
-        rows = read()
-        while at < len(lines):
-            first = at
+        rows = new_reader()
+        while position < len(lines):
+            start = position
             try:
                 cells = next(rows)
-                over = lines[first : min(at, first + _CELL_LINES)]
-                is_one = len(over) < 2 or not _are_rows(over, separator, width)
+                spanned_lines = lines[start : min(position, start + _CELL_LINES)]
+                is_single_row = len(spanned_lines) < 2 or not _are_rows(spanned_lines, separator, width)
             except csv.Error:
-                is_one = False
-            if not is_one:
-                at, rows = first + 1, read()
-                cells = _alone(lines[first], separator, width)
-            yield at, cells
+                is_single_row = False
+            if not is_single_row:
+                position, rows = start + 1, new_reader()
+                cells = _split_line(lines[start], separator, width)
+            yield position, cells
     finally:
-        csv.field_size_limit(before)
+        csv.field_size_limit(old_limit)
 
 
 def _are_rows(lines: Sequence[str], separator: str, width: int) -> bool:
@@ -213,96 +213,100 @@ def _are_rows(lines: Sequence[str], separator: str, width: int) -> bool:
 
     Counting separators is not enough, because a multi-line SQL statement can contain as many.
     """
-    filled = [line for line in lines if line.strip(f" {separator}")]
-    if len(filled) < 2 or any(line.count(separator) < width - 1 for line in filled):
+    nonblank_lines = [line for line in lines if line.strip(f" {separator}")]
+    if len(nonblank_lines) < 2 or any(line.count(separator) < width - 1 for line in nonblank_lines):
         return False
-    first, *others = (_alone(line, separator, width) for line in filled)
-    times = [column for column, cell in enumerate(first[:width]) if is_instant(cell)]
-    return all(any(is_instant(cells[column]) for column in times) for cells in others)
+    first_row, *other_rows = (_split_line(line, separator, width) for line in nonblank_lines)
+    time_columns = [column for column, cell in enumerate(first_row[:width]) if is_instant(cell)]
+    return all(any(is_instant(cells[column]) for column in time_columns) for cells in other_rows)
 
 
-def _alone(line: str, separator: str, width: int) -> list[str]:
+def _split_line(line: str, separator: str, width: int) -> list[str]:
     """Split a single line into cells."""
     cells = next(csv.reader([line], delimiter=separator), [])
     return cells if len(cells) >= width else line.split(separator)
 
 
-def _json(text: str, notes: list[str]) -> Iterator[LogRow]:
+def _read_json(text: str, notes: list[str]) -> Iterator[LogRow]:
     """Read consecutive JSON documents, with or without newlines between them. Skip lines that are not JSON."""
     text = _FENCE.sub("", text) if "```" in text else text
-    at, line, counted = _after(text, 0), 1, 0
-    found = broken = 0
-    first, in_list = "", False
-    while at < len(text):
-        line, counted = line + text.count("\n", counted, at), at
+    offset, line, counted_to = _skip_separators(text, 0), 1, 0
+    entry_count = invalid_count = 0
+    first_error, in_list = "", False
+    while offset < len(text):
+        line, counted_to = line + text.count("\n", counted_to, offset), offset
         try:
-            document, end = large_json.decode(text, at)
+            document, end = large_json.decode(text, offset)
         except (ValueError, RecursionError) as exc:
-            if begun := _LIST.match(text, at):  # a large, truncated or malformed array: read its items one by one
-                at, in_list = begun.end(), True
+            if array_start := _LIST.match(
+                text, offset
+            ):  # a large, truncated or malformed array: read its items one by one
+                offset, in_list = array_start.end(), True
                 continue
             if isinstance(exc, large_json.TooLarge):
-                members = large_json.JsonMembers(text, at, lambda key: plain(key) in _LISTS)
-                for item in itertools.chain.from_iterable(map(_objects, members)):
-                    found += 1
-                    yield LogRow(f"entry {found}", item)
-                at = _after(text, members.at)
+                members = large_json.JsonMembers(text, offset, lambda key: plain(key) in _LIST_KEYS)
+                for item in itertools.chain.from_iterable(map(_flatten_objects, members)):
+                    entry_count += 1
+                    yield LogRow(f"entry {entry_count}", item)
+                offset = _skip_separators(text, members.at)
                 continue
-            end = text.find("\n", at)
-            begin = text.find("{", at + 1, end if end >= 0 else len(text))
-            if text[at] != "{" and begin >= 0:  # some collectors prefix a time or host name
-                at = begin
+            end = text.find("\n", offset)
+            brace_offset = text.find("{", offset + 1, end if end >= 0 else len(text))
+            if text[offset] != "{" and brace_offset >= 0:  # some collectors prefix a time or host name
+                offset = brace_offset
                 continue
-            broken += 1
-            rest = "" if at == 0 or text[at - 1] == "\n" else "the rest of "
-            first = first or f"{rest}line {line} is not JSON: {text[at : at + 60].splitlines()[0]}"
+            invalid_count += 1
+            prefix = "" if offset == 0 or text[offset - 1] == "\n" else "the rest of "
+            first_error = (
+                first_error or f"{prefix}line {line} is not JSON: {text[offset : offset + 60].splitlines()[0]}"
+            )
             end = len(text) if end < 0 else end
         else:
-            items = _objects(document)
-            leading = list(itertools.islice(items, 2))
-            for number, item in enumerate(itertools.chain(leading, items), 1):
-                found += 1
-                place = f"line {line}"
+            items = _flatten_objects(document)
+            first_items = list(itertools.islice(items, 2))
+            for number, item in enumerate(itertools.chain(first_items, items), 1):
+                entry_count += 1
+                location = f"line {line}"
                 if in_list:
-                    place = f"entry {found + broken}"
-                elif len(leading) > 1:
-                    place = f"entry {number}" if line == 1 else f"{place}, entry {number}"
-                yield LogRow(place, item)
-        at = _after(text, end)
-    if broken > found:
-        raise _refused(first, "use JSON Lines, one JSON document, CSV, or a Celery worker log at level INFO")
-    if broken:
-        notes.append(f"skipped invalid JSON ({broken:,}): {first}")
+                    location = f"entry {entry_count + invalid_count}"
+                elif len(first_items) > 1:
+                    location = f"entry {number}" if line == 1 else f"{location}, entry {number}"
+                yield LogRow(location, item)
+        offset = _skip_separators(text, end)
+    if invalid_count > entry_count:
+        raise _input_error(first_error, "use JSON Lines, one JSON document, CSV, or a Celery worker log at level INFO")
+    if invalid_count:
+        notes.append(f"skipped invalid JSON ({invalid_count:,}): {first_error}")
     if in_list and not text[-_LOG_HEAD:].rstrip().endswith("]"):
         notes.append("the file appears to be cut off inside a JSON array; the complete entries were read")
 
 
-def _after(text: str, at: int) -> int:
-    match = _BETWEEN.match(text, at)
-    return match.end() if match else at
+def _skip_separators(text: str, offset: int) -> int:
+    match = _BETWEEN.match(text, offset)
+    return match.end() if match else offset
 
 
-def _objects(document: Any) -> Iterator[dict[str, Any]]:
+def _flatten_objects(document: Any) -> Iterator[dict[str, Any]]:
     document = parsed(document)
     if isinstance(document, list):
         for item in document:
-            yield from _objects(item)
+            yield from _flatten_objects(item)
     elif isinstance(document, dict):
         cells = named(document)
         if cells.keys() - {"pk"} == {"model", "fields"} and isinstance(cells["fields"], dict):  # Django's dumpdata
             yield {"pk": cells.get("pk"), **named(cells["fields"])}
             return
-        for name in _LISTS if _OWN.isdisjoint(cells) else ():
+        for name in _LIST_KEYS if _ENTRY_KEYS.isdisjoint(cells) else ():
             if isinstance(cells.get(name), (list, dict)):
-                yield from _objects(cells[name])
+                yield from _flatten_objects(cells[name])
                 return
         values = list(document.values())
         if values and all(isinstance(value, dict) for value in values) and "ctx" not in cells:
             for value in values:  # tasks keyed by ID
-                yield from _objects(value)
+                yield from _flatten_objects(value)
             return
         yield cells
 
 
-def _refused(message: str, hint: str | None) -> InvalidInput:
+def _input_error(message: str, hint: str | None) -> InvalidInput:
     return InvalidInput(message, param="from", hint=hint)

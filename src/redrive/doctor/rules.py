@@ -20,7 +20,7 @@ EXCESS: Final = 5
 """Minimum number of excess attempts to report, because brokers occasionally deliver twice."""
 MANY: Final = 5
 """Minimum number of deliveries for a finding about a destination."""
-_SHOWN: Final = 2
+_MAX_EXAMPLES: Final = 2
 TWINS_US: Final = 5 * SECOND
 """Maximum gap between two enqueues that count as a simultaneous pair."""
 APART_US: Final = 30 * SECOND
@@ -78,91 +78,101 @@ class DoctorFinding:
 
 def limit_of(delivery: LoggedDelivery) -> int:
     """Return a delivery's maximum attempts: the limit stated in the log, or else the highest attempt number seen."""
-    stated = max((budget.allowed or 0 for budget in delivery.budgets), default=0)
-    return stated or max(budget.highest for budget in delivery.budgets) or UNSTATED
+    stated_limit = max((budget.allowed or 0 for budget in delivery.budgets), default=0)
+    return stated_limit or max(budget.highest for budget in delivery.budgets) or UNSTATED
 
 
 def findings_of(delivery: LoggedDelivery) -> tuple[DoctorFinding, ...]:
     """Apply the per-delivery rules."""
     return tuple(
-        DoctorFinding(rule, evidence) for rule, look in _OF_ONE.items() if (evidence := look(delivery)) is not None
+        DoctorFinding(rule, evidence)
+        for rule, check in _DELIVERY_RULES.items()
+        if (evidence := check(delivery)) is not None
     )
 
 
-def _attempts_rise(delivery: LoggedDelivery) -> str | None:
+def _check_attempts_rise(delivery: LoggedDelivery) -> str | None:
     limit = limit_of(delivery)
     replays = sum(budget.opened is SeriesReason.REPLAYED for budget in delivery.budgets)
-    permitted = limit * (1 + replays)
-    if delivery.attempts < max(2 * permitted, permitted + EXCESS):
+    allowed_attempts = limit * (1 + replays)
+    if delivery.attempts < max(2 * allowed_attempts, allowed_attempts + EXCESS):
         return None
     return f"{delivery.attempts:,} attempts for one delivery, but the limit is {limit:,}"
 
 
-def _no_limit(delivery: LoggedDelivery) -> str | None:
+def _check_no_limit(delivery: LoggedDelivery) -> str | None:
     attempts = max((budget.highest for budget in delivery.budgets if budget.allowed is None), default=0)
     return f"one ID reached attempt {attempts:,}, and the log shows no attempt limit" if attempts > UNSTATED else None
 
 
-def _several_ids(delivery: LoggedDelivery) -> str | None:
-    opening = [one for one in delivery.budgets if one.opened in (SeriesReason.FIRST, SeriesReason.NEW_ID)]
-    producers = {budget.first("producer") for budget in opening}
-    if len(opening) < 2 or len(opening) == len(producers):
+def _check_several_ids(delivery: LoggedDelivery) -> str | None:
+    new_budgets = [budget for budget in delivery.budgets if budget.opened in (SeriesReason.FIRST, SeriesReason.NEW_ID)]
+    producers = {budget.first("producer") for budget in new_budgets}
+    if len(new_budgets) < 2 or len(new_budgets) == len(producers):
         return None  # one ID per producer is reported as TWO_PRODUCERS
-    events = [budget.first("event") for budget in opening]
-    minted = events if len(set(events)) > 1 else [budget.job for budget in opening]
-    named = [(name, budget.at) for name, budget in zip(minted, opening, strict=True)]
-    differ = difference(named)
-    what = f", which differ in {differ}" if differ else ""
-    one = "what looks like one" if delivery.inferred else "one"
-    return f"{len(opening):,} IDs for {one} event and destination{what}: {some([name for name, _ in named])}"
+    events = [budget.first("event") for budget in new_budgets]
+    ids = events if len(set(events)) > 1 else [budget.job for budget in new_budgets]
+    dated_ids = [(name, budget.at) for name, budget in zip(ids, new_budgets, strict=True)]
+    varying_part = difference(dated_ids)
+    difference_text = f", which differ in {varying_part}" if varying_part else ""
+    quantifier = "what looks like one" if delivery.inferred else "one"
+    return f"{len(new_budgets):,} IDs for {quantifier} event and destination{difference_text}: {some([name for name, _ in dated_ids])}"
 
 
-def _count_fell(delivery: LoggedDelivery) -> str | None:
-    falls = [
-        (before, budget)
-        for before, budget in itertools.pairwise(delivery.budgets)
+def _check_count_reset(delivery: LoggedDelivery) -> str | None:
+    resets = [
+        (previous, budget)
+        for previous, budget in itertools.pairwise(delivery.budgets)
         if budget.opened is SeriesReason.COUNTED_ANEW
     ]
-    if not falls:
+    if not resets:
         return None
-    before, after = falls[0]
-    old, new = before.first("release"), after.first("release")
-    deploy = f", when the release changed from {old} to {new}" if old and new and old != new else ""
-    times = "" if len(falls) == 1 else f"{len(falls)} times, first "
-    number = next(entry.attempt for entry in after.entries if entry.attempt)
-    return f"the attempt number fell {times}from {before.highest} to {number} at {clock(after.at)}{deploy}"
+    old_budget, new_budget = resets[0]
+    old_release, new_release = old_budget.first("release"), new_budget.first("release")
+    deploy = (
+        f", when the release changed from {old_release} to {new_release}"
+        if old_release and new_release and old_release != new_release
+        else ""
+    )
+    times = "" if len(resets) == 1 else f"{len(resets)} times, first "
+    attempt = next(entry.attempt for entry in new_budget.entries if entry.attempt)
+    return f"the attempt number fell {times}from {old_budget.highest} to {attempt} at {clock(new_budget.at)}{deploy}"
 
 
-def _two_producers(delivery: LoggedDelivery) -> str | None:
-    opening = [one for one in delivery.budgets if one.opened in (SeriesReason.FIRST, SeriesReason.NEW_ID)]
-    producers = list(dict.fromkeys(name for budget in opening if (name := budget.first("producer"))))
+def _check_two_producers(delivery: LoggedDelivery) -> str | None:
+    new_budgets = [budget for budget in delivery.budgets if budget.opened in (SeriesReason.FIRST, SeriesReason.NEW_ID)]
+    producers = list(dict.fromkeys(name for budget in new_budgets if (name := budget.first("producer"))))
     return f"{len(producers)} producers enqueued it: {some(producers)}" if len(producers) > 1 else None
 
 
-def _replay_of_replay(delivery: LoggedDelivery) -> str | None:
+def _check_repeated_replay(delivery: LoggedDelivery) -> str | None:
     replays = [budget for budget in delivery.budgets if budget.opened is SeriesReason.REPLAYED]
     return f"replayed {len(replays)} times, the last at {clock(replays[-1].at)}" if len(replays) > 1 else None
 
 
-def _age_too_short(delivery: LoggedDelivery) -> str | None:
-    late = [
+def _check_age_too_short(delivery: LoggedDelivery) -> str | None:
+    late_entries = [
         entry
         for budget in delivery.budgets
         for entry in budget.entries
         if entry.retry_at is not None and entry.expires_at is not None and entry.retry_at >= entry.expires_at
     ]
-    over = late[0].expires_at if late else None
-    return None if over is None else f"it reached its maximum age at {clock(over)}, before the next retry was due"
+    expires_at = late_entries[0].expires_at if late_entries else None
+    return (
+        None
+        if expires_at is None
+        else f"it reached its maximum age at {clock(expires_at)}, before the next retry was due"
+    )
 
 
-_OF_ONE: Final[dict[Rule, Callable[[LoggedDelivery], str | None]]] = {
-    Rule.ATTEMPTS_RISE: _attempts_rise,
-    Rule.NO_LIMIT: _no_limit,
-    Rule.SEVERAL_IDS: _several_ids,
-    Rule.COUNT_FELL: _count_fell,
-    Rule.TWO_PRODUCERS: _two_producers,
-    Rule.REPLAY_OF_REPLAY: _replay_of_replay,
-    Rule.AGE_TOO_SHORT: _age_too_short,
+_DELIVERY_RULES: Final[dict[Rule, Callable[[LoggedDelivery], str | None]]] = {
+    Rule.ATTEMPTS_RISE: _check_attempts_rise,
+    Rule.NO_LIMIT: _check_no_limit,
+    Rule.SEVERAL_IDS: _check_several_ids,
+    Rule.COUNT_FELL: _check_count_reset,
+    Rule.TWO_PRODUCERS: _check_two_producers,
+    Rule.REPLAY_OF_REPLAY: _check_repeated_replay,
+    Rule.AGE_TOO_SHORT: _check_age_too_short,
 }
 
 
@@ -173,23 +183,27 @@ def findings_of_destinations(
     by_destination: dict[str, list[LoggedDelivery]] = defaultdict(list)
     for delivery in deliveries:
         by_destination[delivery.destination].append(delivery)
-    shows = shows_successes(deliveries)
-    for own in by_destination.values():
-        retried = [delivery for delivery in own if delivery.attempts > 1]
-        saved = [delivery for delivery in retried if delivery.delivered]
-        if shows and not saved:
-            spent = [delivery for delivery in retried if _is_over(delivery, own)]
-            if len(spent) >= MANY:
-                retries = sum(delivery.attempts - 1 for delivery in spent)
-                evidence = f"none of {len(spent):,} deliveries that were retried succeeded, after {retries:,} retries"
-                yield spent, DoctorFinding(Rule.NEVER_SUCCEEDS, evidence)
-        last = [
-            one for one in saved if (allowed := one.budgets[-1].allowed) and 2 < allowed <= one.budgets[-1].attempts
+    has_successes = shows_successes(deliveries)
+    for group in by_destination.values():
+        retried = [delivery for delivery in group if delivery.attempts > 1]
+        recovered = [delivery for delivery in retried if delivery.delivered]
+        if has_successes and not recovered:
+            exhausted = [delivery for delivery in retried if _retries_ended(delivery, group)]
+            if len(exhausted) >= MANY:
+                retries = sum(delivery.attempts - 1 for delivery in exhausted)
+                evidence = (
+                    f"none of {len(exhausted):,} deliveries that were retried succeeded, after {retries:,} retries"
+                )
+                yield exhausted, DoctorFinding(Rule.NEVER_SUCCEEDS, evidence)
+        last_attempt_successes = [
+            delivery
+            for delivery in recovered
+            if (allowed := delivery.budgets[-1].allowed) and 2 < allowed <= delivery.budgets[-1].attempts
         ]
-        if len(last) >= MANY and 2 * len(last) >= len(saved):
-            evidence = f"{len(last):,} of {len(saved):,} retried deliveries succeeded on the last attempt allowed"
-            yield last, DoctorFinding(Rule.ONLY_JUST, evidence)
-    yield from _double_schedules(deliveries)
+        if len(last_attempt_successes) >= MANY and 2 * len(last_attempt_successes) >= len(recovered):
+            evidence = f"{len(last_attempt_successes):,} of {len(recovered):,} retried deliveries succeeded on the last attempt allowed"
+            yield last_attempt_successes, DoctorFinding(Rule.ONLY_JUST, evidence)
+    yield from _find_duplicate_schedulers(deliveries)
 
 
 def shows_successes(deliveries: Iterable[LoggedDelivery]) -> bool:
@@ -197,39 +211,44 @@ def shows_successes(deliveries: Iterable[LoggedDelivery]) -> bool:
     return any(delivery.delivered and delivery.attempts > 1 for delivery in deliveries)
 
 
-def _is_over(delivery: LoggedDelivery, others: Iterable[LoggedDelivery]) -> bool:
+def _retries_ended(delivery: LoggedDelivery, deliveries: Iterable[LoggedDelivery]) -> bool:
     """Return whether retries have ended: the budget is spent, or the job has been idle far beyond its delays."""
-    last = delivery.budgets[-1]
-    if last.allowed is not None:
-        return last.attempts >= last.allowed
-    tries = [entry.at for entry in last.entries if entry.attempt or entry.step != "enqueued"]
-    end = max(other.budgets[-1].ended_at for other in others)
-    return end - tries[-1] > 4 * (tries[-1] - tries[0])
+    last_budget = delivery.budgets[-1]
+    if last_budget.allowed is not None:
+        return last_budget.attempts >= last_budget.allowed
+    attempt_times = [entry.at for entry in last_budget.entries if entry.attempt or entry.step != "enqueued"]
+    log_end_at = max(peer.budgets[-1].ended_at for peer in deliveries)
+    return log_end_at - attempt_times[-1] > 4 * (attempt_times[-1] - attempt_times[0])
 
 
-def _double_schedules(deliveries: Sequence[LoggedDelivery]) -> Iterator[tuple[list[LoggedDelivery], DoctorFinding]]:
+def _find_duplicate_schedulers(
+    deliveries: Sequence[LoggedDelivery],
+) -> Iterator[tuple[list[LoggedDelivery], DoctorFinding]]:
     """Detect duplicate schedulers: jobs without an event ID that arrive in pairs from two producers."""
     by_work: dict[tuple[str, str], list[AttemptSeries]] = defaultdict(list)
-    whole: dict[int, LoggedDelivery] = {}
+    delivery_by_budget: dict[int, LoggedDelivery] = {}
     for delivery in deliveries:
-        first = delivery.budgets[0]
-        if not delivery.event and len(delivery.budgets) == 1 and first.first("producer"):
-            by_work[delivery.destination, first.first("payload")].append(first)
-            whole[id(first)] = delivery
+        first_budget = delivery.budgets[0]
+        if not delivery.event and len(delivery.budgets) == 1 and first_budget.first("producer"):
+            by_work[delivery.destination, first_budget.first("payload")].append(first_budget)
+            delivery_by_budget[id(first_budget)] = delivery
     for runs in by_work.values():
         runs.sort(key=lambda budget: budget.at)
         pairs = [
-            (one, two)
-            for number, (one, two) in enumerate(itertools.pairwise(runs))
-            if one.first("producer") != two.first("producer")
-            and two.at - one.at <= TWINS_US
-            and (number == 0 or one.at - runs[number - 1].at >= APART_US)
-            and (number + 2 >= len(runs) or runs[number + 2].at - two.at >= APART_US)
+            (run, next_run)
+            for index, (run, next_run) in enumerate(itertools.pairwise(runs))
+            if run.first("producer") != next_run.first("producer")
+            and next_run.at - run.at <= TWINS_US
+            and (index == 0 or run.at - runs[index - 1].at >= APART_US)
+            and (index + 2 >= len(runs) or runs[index + 2].at - next_run.at >= APART_US)
         ]
         if len(pairs) >= 3 and 10 * len(pairs) >= 4 * len(runs):
-            producers = list(dict.fromkeys(one.first("producer") for pair in pairs for one in pair))
+            producers = list(dict.fromkeys(run.first("producer") for pair in pairs for run in pair))
             evidence = f"{len(pairs):,} of its runs were enqueued twice at once, by {some(producers)}"
-            yield [whole[id(one)] for pair in pairs for one in pair], DoctorFinding(Rule.TWO_PRODUCERS, evidence)
+            yield (
+                [delivery_by_budget[id(run)] for pair in pairs for run in pair],
+                DoctorFinding(Rule.TWO_PRODUCERS, evidence),
+            )
 
 
 def clock(us: int) -> str:
@@ -239,4 +258,6 @@ def clock(us: int) -> str:
 
 def some(names: Sequence[str]) -> str:
     """Join the first few names and append a count of the rest."""
-    return ", ".join(names[:_SHOWN]) + (f" and {len(names) - _SHOWN:,} more" if len(names) > _SHOWN else "")
+    return ", ".join(names[:_MAX_EXAMPLES]) + (
+        f" and {len(names) - _MAX_EXAMPLES:,} more" if len(names) > _MAX_EXAMPLES else ""
+    )

@@ -8,9 +8,9 @@ from typing import Final
 from redrive.doctor.entry import LogEntry, LogStep
 from redrive.doctor.history import AttemptSeries, LoggedDelivery, SeriesReason
 
-_FIRST: Final = 3
-_LAST: Final = 1
-"""Long lists of budgets or attempts show only the first ``_FIRST`` and the last ``_LAST`` items."""
+_HEAD_COUNT: Final = 3
+_TAIL_COUNT: Final = 1
+"""Long lists of budgets or attempts show only the first ``_HEAD_COUNT`` and the last ``_TAIL_COUNT`` items."""
 
 Line = tuple[int | None, str]
 
@@ -18,56 +18,60 @@ Line = tuple[int | None, str]
 def timeline(delivery: LoggedDelivery) -> Iterator[Line]:
     """Yield (time in microseconds, text) lines. A line without a time marks omitted items."""
     budgets = delivery.budgets
-    left_out = len(budgets) - _FIRST - _LAST
-    for number, budget in enumerate(budgets):
-        if left_out > 1 and _FIRST <= number < len(budgets) - _LAST:
-            if number == _FIRST:
-                attempts = sum(one.attempts for one in budgets[_FIRST:-_LAST])
-                yield None, f"... {left_out:,} more budgets with {attempts:,} attempts"
+    omitted_count = len(budgets) - _HEAD_COUNT - _TAIL_COUNT
+    for index, budget in enumerate(budgets):
+        if omitted_count > 1 and _HEAD_COUNT <= index < len(budgets) - _TAIL_COUNT:
+            if index == _HEAD_COUNT:
+                attempts = sum(omitted.attempts for omitted in budgets[_HEAD_COUNT:-_TAIL_COUNT])
+                yield None, f"... {omitted_count:,} more budgets with {attempts:,} attempts"
             continue
-        yield budget.at, f"budget {number + 1}: {_opening(budget, budgets[number - 1] if number else None)}"
-        yield from _attempts(budget)
+        yield budget.at, f"budget {index + 1}: {_describe_budget_start(budget, budgets[index - 1] if index else None)}"
+        yield from _attempt_lines(budget)
 
 
-def _opening(budget: AttemptSeries, before: AttemptSeries | None) -> str:
+def _describe_budget_start(budget: AttemptSeries, previous: AttemptSeries | None) -> str:
     producer, release = budget.first("producer"), budget.first("release")
-    by = f", enqueued by {producer}" if producer else ""
-    if before is None:
-        return budget.job + by
+    producer_text = f", enqueued by {producer}" if producer else ""
+    if previous is None:
+        return budget.job + producer_text
     if budget.opened is SeriesReason.COUNTED_ANEW:
-        was = before.first("release")
-        deploy = f", release changed from {was} to {release}" if was and release and was != release else ""
+        old_release = previous.first("release")
+        deploy = (
+            f", release changed from {old_release} to {release}"
+            if old_release and release and old_release != release
+            else ""
+        )
         return f"same ID, attempt count reset{deploy}"
     if budget.opened is SeriesReason.REPLAYED:
-        return f"a replay{by}" if budget.job == before.job else f"a replay, {budget.job}{by}"
-    failed = before.failed_at is not None and before.delivered_at is None and before.failed_at <= budget.at
-    after = (
+        return f"a replay{producer_text}" if budget.job == previous.job else f"a replay, {budget.job}{producer_text}"
+    had_failed = previous.failed_at is not None and previous.delivered_at is None and previous.failed_at <= budget.at
+    timing_text = (
         " after the last one had failed"
-        if failed
+        if had_failed
         else " after the last one had succeeded"
-        if _was(before, budget)
+        if _succeeded_before(previous, budget)
         else ""
     )
-    return f"a new ID{after}, {budget.job}{by}"
+    return f"a new ID{timing_text}, {budget.job}{producer_text}"
 
 
-def _was(before: AttemptSeries, budget: AttemptSeries) -> bool:
-    return before.delivered_at is not None and before.delivered_at <= budget.at
+def _succeeded_before(previous: AttemptSeries, budget: AttemptSeries) -> bool:
+    return previous.delivered_at is not None and previous.delivered_at <= budget.at
 
 
-def _attempts(budget: AttemptSeries) -> Iterator[Line]:
-    ends = [entry for entry in budget.entries if entry.step in (LogStep.FAILED, LogStep.DELIVERED)]
-    shown = ends or [entry for entry in budget.entries if entry.step is LogStep.STARTED]
-    left_out = len(shown) - _FIRST - _LAST
-    for number, entry in enumerate(shown):
-        if left_out > 1 and _FIRST <= number < len(shown) - _LAST:
-            if number == _FIRST:
-                yield None, f"  ... {left_out:,} more attempts"
+def _attempt_lines(budget: AttemptSeries) -> Iterator[Line]:
+    outcomes = [entry for entry in budget.entries if entry.step in (LogStep.FAILED, LogStep.DELIVERED)]
+    entries = outcomes or [entry for entry in budget.entries if entry.step is LogStep.STARTED]
+    omitted_count = len(entries) - _HEAD_COUNT - _TAIL_COUNT
+    for index, entry in enumerate(entries):
+        if omitted_count > 1 and _HEAD_COUNT <= index < len(entries) - _TAIL_COUNT:
+            if index == _HEAD_COUNT:
+                yield None, f"  ... {omitted_count:,} more attempts"
             continue
-        yield entry.at, f"  {_attempt(entry)}"
+        yield entry.at, f"  {_format_attempt(entry)}"
 
 
-def _attempt(entry: LogEntry) -> str:
+def _format_attempt(entry: LogEntry) -> str:
     number = f" {entry.attempt}" if entry.attempt else ""
     error = f": {entry.error}" if entry.error and entry.step is LogStep.FAILED else ""
     return f"attempt{number} {entry.step.value}{error}"

@@ -40,10 +40,10 @@ class Role(enum.IntEnum):
     @classmethod
     def read(cls, word: str) -> Role:
         """Return the role with this name, or raise :class:`~redrive.errors.InvalidInput`."""
-        known = {role.label: role for role in cls}
-        if word not in known:
-            raise InvalidInput(f"role must be one of: {', '.join(known)}", param="role")
-        return known[word]
+        roles_by_label = {role.label: role for role in cls}
+        if word not in roles_by_label:
+            raise InvalidInput(f"role must be one of: {', '.join(roles_by_label)}", param="role")
+        return roles_by_label[word]
 
     @property
     def person(self) -> str:
@@ -83,15 +83,15 @@ class Actor(str):
         tenants: frozenset[str] | None = None,
         event_types: frozenset[str] | None = None,
     ) -> Self:
-        made = super().__new__(cls, check_label(name, "actor"))
-        made.role = role
-        made.source = check_slug(source, "source")
-        made.tenants = name_set(tenants, "tenants")
-        made.event_types = name_set(event_types, "event_types")
-        made.selected_tenant = None
-        for text in made.event_types or ():
+        actor = super().__new__(cls, check_label(name, "actor"))
+        actor.role = role
+        actor.source = check_slug(source, "source")
+        actor.tenants = name_set(tenants, "tenants")
+        actor.event_types = name_set(event_types, "event_types")
+        actor.selected_tenant = None
+        for text in actor.event_types or ():
             EventFilter.parse(text)
-        return made
+        return actor
 
     def within(self, tenant: str | None) -> Actor:
         """Return a copy of the actor whose IDs, names and filters are confined to a tenant. None changes nothing.
@@ -110,9 +110,11 @@ class Actor(str):
 
     def check_tenant(self, tenant: str) -> None:
         """Raise :class:`~redrive.errors.Forbidden` if the tenant is outside the actor's scope."""
-        allowed = tenants_of(self)
-        if allowed is not None and tenant not in allowed:
-            raise Forbidden(f"{self} may only access these tenants: {', '.join(sorted(allowed))}", param="tenant")
+        allowed_tenants = tenants_of(self)
+        if allowed_tenants is not None and tenant not in allowed_tenants:
+            raise Forbidden(
+                f"{self} may only access these tenants: {', '.join(sorted(allowed_tenants))}", param="tenant"
+            )
 
     def may_access_tenant(self, tenant: str) -> bool:
         """Return whether the actor has access to the tenant."""
@@ -182,9 +184,11 @@ def permit(actor: str, least: Role, doing: str, *tenants: str | None, event_type
     role = role_of(actor)
     if role < least:
         raise Forbidden(f"{role.person} cannot {doing}", param="actor", hint=f"this requires the {least.label} role")
-    own = actor.tenants if isinstance(actor, Actor) else None
-    if own is not None and not own.issuperset(tenants):
-        raise Forbidden(f"{actor} may only {doing} for these tenants: {', '.join(sorted(own))}", param="tenant")
+    allowed_tenants = actor.tenants if isinstance(actor, Actor) else None
+    if allowed_tenants is not None and not allowed_tenants.issuperset(tenants):
+        raise Forbidden(
+            f"{actor} may only {doing} for these tenants: {', '.join(sorted(allowed_tenants))}", param="tenant"
+        )
     if tenants and isinstance(actor, Actor) and not actor.may_publish(event_type):
         raise Forbidden(
             f"{actor} may only access these event types: {', '.join(sorted(actor.event_types or ()))}",

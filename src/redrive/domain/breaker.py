@@ -151,14 +151,14 @@ def judge_breaker(
             return None
         if now < window.since + HEARD_US:
             return None
-        within = max(rules.window_us, now - (window.since or now)) / SECOND
-        why = f"{window.failed} of {window.ended} attempts failed within {within:.3g} s"
-        return BreakerTransition(Breaker.OPEN, now + rules.open_for(1), 1, "opened", why)
+        window_s = max(rules.window_us, now - (window.since or now)) / SECOND
+        reason = f"{window.failed} of {window.ended} attempts failed within {window_s:.3g} s"
+        return BreakerTransition(Breaker.OPEN, now + rules.open_for(1), 1, "opened", reason)
     if standing.breaker is Breaker.HALF_OPEN:
         if seen.succeeded_started_at is not None and seen.succeeded_started_at >= standing.since:
             return BreakerTransition(Breaker.CLOSED, 0, 0, "closed", "the trial delivery succeeded")
         if seen.failed_started_at is not None and seen.failed_started_at >= standing.since:
             opens = standing.opens + 1
-            why = f"the trial delivery failed ({standing.opens} in a row)"
-            return BreakerTransition(Breaker.OPEN, now + rules.open_for(opens), opens, "reopened", why)
+            reason = f"the trial delivery failed ({standing.opens} in a row)"
+            return BreakerTransition(Breaker.OPEN, now + rules.open_for(opens), opens, "reopened", reason)
     return None

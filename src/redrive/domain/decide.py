@@ -80,14 +80,14 @@ def decide(
     - A pending cancellation overrides every outcome except success.
     """
     if delivery.disposition is not Disposition.LEASED:
-        return _late(delivery, outcome)
+        return _decide_late_result(delivery, outcome)
     if outcome.kind in SUCCESS:
         disposition = AFTER_SUCCESS[outcome.kind]
         return Decision(disposition, EntryKind.ATTEMPT, outcome.category, delivery.attempt, flags=outcome.flags)
     if outcome.kind in UNCHARGED and not _counts_as_attempt(delivery, outcome):
-        decision = _deferred(delivery, outcome, min_delay_us)
+        decision = _decide_deferral(delivery, outcome, min_delay_us)
     else:
-        decision = _charged(delivery, outcome, policy, u)
+        decision = _decide_counted_attempt(delivery, outcome, policy, u)
     if delivery.cancel_requested:
         return replace(decision, disposition=Disposition.CANCELLED, delay_us=0, cause=None, hold=HoldReason.NONE)
     if decision.disposition is Disposition.WAITING and now + decision.delay_us >= delivery.deadline_at:
@@ -104,7 +104,7 @@ def _counts_as_attempt(delivery: DeliverySnapshot, outcome: Outcome) -> bool:
     return own_fault and delivery.own_faults + 1 >= OWN_FAULTS_PER_ATTEMPT
 
 
-def _deferred(delivery: DeliverySnapshot, outcome: Outcome, min_delay_us: int) -> Decision:
+def _decide_deferral(delivery: DeliverySnapshot, outcome: Outcome, min_delay_us: int) -> Decision:
     """Reschedule a delivery whose attempt never started, without counting the attempt."""
     disabled = outcome.category is Category.DESTINATION_DISABLED
     doublings = 0
@@ -121,14 +121,16 @@ def _deferred(delivery: DeliverySnapshot, outcome: Outcome, min_delay_us: int) -
     )
 
 
-def _charged(delivery: DeliverySnapshot, outcome: Outcome, policy: Policy, u: float) -> Decision:
+def _decide_counted_attempt(
+    delivery: DeliverySnapshot, outcome: Outcome, policy: Policy, jitter_sample: float
+) -> Decision:
     """Schedule a retry if the outcome and retry budget allow it, otherwise dead-letter the delivery."""
     # A handler that raises Retry has used its attempt, and may rely on the attempt number increasing.
     throttled = blocks(outcome) and not outcome.block_destination
     flags = outcome.flags | Flag.TOLD_TO_WAIT if throttled and not policy.count_throttled else outcome.flags
-    told_to_wait = bool(flags._value_ & _TOLD_TO_WAIT)
-    used = delivery.attempt - 1 if told_to_wait else delivery.attempt
-    unknown = outcome.kind is OutcomeKind.UNKNOWN
+    is_uncounted = bool(flags._value_ & _TOLD_TO_WAIT)
+    attempts_used = delivery.attempt - 1 if is_uncounted else delivery.attempt
+    is_unknown = outcome.kind is OutcomeKind.UNKNOWN
     # An earlier attempt's effect stays possible until something confirms it or rules it out.
     ambiguous = may_have_acted(outcome.kind, outcome.category) or (
         delivery.ambiguous and not flags._value_ & _RULED_OUT
@@ -136,9 +138,9 @@ def _charged(delivery: DeliverySnapshot, outcome: Outcome, policy: Policy, u: fl
     cause: DeadLetterCause | None = None
     if outcome.kind is OutcomeKind.PERMANENT:
         cause = DeadLetterCause.PERMANENT
-    elif unknown and policy.on_unknown is OnUnknown.HOLD:
+    elif is_unknown and policy.on_unknown is OnUnknown.HOLD:
         cause = DeadLetterCause.AMBIGUOUS
-    elif (delivery.attempt >= delivery.max_attempts or flags._value_ & _FINAL) and not told_to_wait:
+    elif (delivery.attempt >= delivery.max_attempts or flags._value_ & _FINAL) and not is_uncounted:
         if ambiguous and policy.on_unknown is not OnUnknown.RETRY:
             cause = DeadLetterCause.AMBIGUOUS
         elif outcome.category is Category.WORKER_LOST:
@@ -150,26 +152,26 @@ def _charged(delivery: DeliverySnapshot, outcome: Outcome, policy: Policy, u: fl
             Disposition.DEAD,
             EntryKind.ATTEMPT,
             outcome.category,
-            used,
+            attempts_used,
             cause=cause,
             ambiguous=ambiguous,
             flags=flags,
         )
-    delay = policy.delay(delivery.attempt, u, outcome.retry_after_us)
+    delay_us = policy.delay(delivery.attempt, jitter_sample, outcome.retry_after_us)
     if flags._value_ & _SNOOZED:
-        delay = max(outcome.retry_after_us or 0, MIN_DEFERRAL)
+        delay_us = max(outcome.retry_after_us or 0, MIN_DEFERRAL)
     return Decision(
         Disposition.WAITING,
         EntryKind.ATTEMPT,
         outcome.category,
-        used,
-        delay_us=delay,
+        attempts_used,
+        delay_us=delay_us,
         ambiguous=ambiguous,
         flags=flags,
     )
 
 
-def _late(delivery: DeliverySnapshot, outcome: Outcome) -> Decision:
+def _decide_late_result(delivery: DeliverySnapshot, outcome: Outcome) -> Decision:
     """Decide a delivery's state when a worker reports a result after the ledger has already ended that attempt.
 
     The result must have the latest fencing token, which means that no newer attempt has started.

@@ -112,13 +112,13 @@ def ambiguity_of(attempts: Iterable[AttemptRecord], *, imported: bool = False) -
         if attempt.flags & Flag.RULED_OUT:
             reasons.clear()
         if leaves_open(attempt):
-            reasons.add(_reason(attempt))
+            reasons.add(_ambiguity_reason(attempt))
     if imported:
         reasons.add(Ambiguity.IMPORTED)
     return next((reason for reason in Ambiguity if reason in reasons), None)
 
 
-def _reason(attempt: AttemptRecord) -> Ambiguity:
+def _ambiguity_reason(attempt: AttemptRecord) -> Ambiguity:
     if attempt.idempotent:
         return Ambiguity.IDEMPOTENT
     if attempt.outcome == OutcomeKind.UNKNOWN or attempt.status in GATEWAY_STATUSES or attempt.flags & TELLING:
@@ -133,14 +133,18 @@ def judge(attempts: Iterable[AttemptRecord], *, reported: bool = False, imported
     rules out all earlier attempts, but not the one that follows it. ``imported`` means that the delivery failed in
     another system, whose attempts are unknown.
     """
-    doubtful: list[tuple[int, int]] = []
+    unknown_attempts: list[tuple[int, int]] = []
     for attempt in attempts:
         if attempt.outcome in SUCCESS:
             reported = True
         if attempt.flags & Flag.RULED_OUT:
-            doubtful.clear()
+            unknown_attempts.clear()
         if leaves_open(attempt):
-            doubtful.append((attempt.generation, attempt.number))
+            unknown_attempts.append((attempt.generation, attempt.number))
     if reported:
         return Effect(EffectVerdict.APPLIED)
-    return Effect(EffectVerdict.IN_DOUBT, tuple(doubtful)) if doubtful or imported else Effect(EffectVerdict.NONE)
+    return (
+        Effect(EffectVerdict.IN_DOUBT, tuple(unknown_attempts))
+        if unknown_attempts or imported
+        else Effect(EffectVerdict.NONE)
+    )

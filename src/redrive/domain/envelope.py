@@ -30,18 +30,18 @@ def payload_hash(content_type: str, body: bytes) -> bytes:
     return hashlib.sha256(content_type.encode() + b"\x00" + body).digest()
 
 
-def _refuse(constant: str) -> Any:
+def _reject_constant(constant: str) -> Any:
     raise ValueError("NaN and Infinity are not JSON")
 
 
-_JSON: Final = json.JSONDecoder(parse_constant=_refuse)
-_PLAIN: Final = ("{", "[")
+_JSON: Final = json.JSONDecoder(parse_constant=_reject_constant)
+_CONTAINER_OPENERS: Final = ("{", "[")
 
 
 def decode_json(body: bytes) -> Any:
     """Decode a version 1 job payload as strict UTF-8 JSON, with no byte order mark, NaN or Infinity."""
     text = body.decode("utf-8")
-    if text.startswith(_PLAIN):
+    if text.startswith(_CONTAINER_OPENERS):
         # Hot path: skip the whitespace scans that ``decode`` does.
         value, end = _JSON.raw_decode(text)
         if end == len(text):

@@ -31,13 +31,13 @@ class EventFilter:
     @classmethod
     def parse(cls, text: object, param: str = "event_types") -> EventFilter:
         """Parse a filter, or raise :class:`InvalidInput` if it is malformed."""
-        checked = check_label(text, param)
-        if checked in ("*", "**"):
-            return cls(checked, (), True)
-        segments = checked.split(".")
+        pattern = check_label(text, param)
+        if pattern in ("*", "**"):
+            return cls(pattern, (), True)
+        segments = pattern.split(".")
         is_open = segments[-1] == "**"
-        fixed = segments[:-1] if is_open else segments
-        for segment in fixed:
+        fixed_segments = segments[:-1] if is_open else segments
+        for segment in fixed_segments:
             if segment == "**":
                 raise InvalidInput("** is allowed at the end of an event filter only", param=param)
             if "*" in segment and segment != "*":
@@ -48,26 +48,28 @@ class EventFilter:
                     param=param,
                     hint="for example order.*, order.** or *",
                 )
-        return cls(checked, tuple(fixed), is_open)
+        return cls(pattern, tuple(fixed_segments), is_open)
 
     def matches(self, event_type: str) -> bool:
         """Return whether the event type matches this filter."""
-        fixed = self._segments
-        if not fixed:
+        patterns = self._segments
+        if not patterns:
             return True
         segments = event_type.split(".")
-        if len(segments) <= len(fixed) if self._open else len(segments) != len(fixed):
+        if len(segments) <= len(patterns) if self._open else len(segments) != len(patterns):
             return False
-        return all(want in ("*", have) for want, have in zip(fixed, segments, strict=False))
+        return all(pattern in ("*", segment) for pattern, segment in zip(patterns, segments, strict=False))
 
     def overlaps(self, other: EventFilter) -> bool:
         """Return whether some event type could match both filters."""
-        mine, theirs = self._segments, other._segments
-        if any("*" not in (one, two) and one != two for one, two in zip(mine, theirs, strict=False)):
+        segments, other_segments = self._segments, other._segments
+        if any(
+            "*" not in (left, right) and left != right for left, right in zip(segments, other_segments, strict=False)
+        ):
             return False
         if self._open:
-            return other._open or len(theirs) > len(mine)
-        return len(mine) > len(theirs) if other._open else len(mine) == len(theirs)
+            return other._open or len(other_segments) > len(segments)
+        return len(segments) > len(other_segments) if other._open else len(segments) == len(other_segments)
 
     def __str__(self) -> str:
         return self.text
@@ -75,7 +77,7 @@ class EventFilter:
 
 def matches_any(filters: Iterable[EventFilter], event_type: str) -> bool:
     """Return whether the event type matches any of the filters."""
-    return any(item.matches(event_type) for item in filters)
+    return any(event_filter.matches(event_type) for event_filter in filters)
 
 
 @lru_cache(maxsize=16_384)

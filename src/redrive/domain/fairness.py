@@ -20,11 +20,11 @@ def jain(shares: Iterable[float]) -> float | None:
 
     ``(sum x) ** 2 / (n * sum x ** 2)`` (Jain, Chiu and Hawe, 1984). Returns None if the shares are empty or all zero.
     """
-    given = [float(share) for share in shares]
-    squares = math.fsum(share * share for share in given)
-    if not given or squares <= 0:
+    values = [float(share) for share in shares]
+    sum_of_squares = math.fsum(share * share for share in values)
+    if not values or sum_of_squares <= 0:
         return None
-    return min(1.0, math.fsum(given) ** 2 / (len(given) * squares))
+    return min(1.0, math.fsum(values) ** 2 / (len(values) * sum_of_squares))
 
 
 def expected_attempts(attempts: int, ended: int) -> float:
@@ -67,24 +67,24 @@ def capacity(slots: int, attempt_us: float | None, rate: float | None, concurren
     """
     if slots <= 0:
         return Capacity(0.0, Bottleneck.NO_WORKER)
-    held = concurrency is not None and concurrency < slots
-    places = concurrency if held and concurrency is not None else slots
-    served = places * 1e6 / attempt_us if attempt_us is not None and attempt_us > 0 else None
-    if rate is not None and (served is None or rate <= served):
+    is_concurrency_bound = concurrency is not None and concurrency < slots
+    effective_slots = concurrency if is_concurrency_bound and concurrency is not None else slots
+    throughput = effective_slots * 1e6 / attempt_us if attempt_us is not None and attempt_us > 0 else None
+    if rate is not None and (throughput is None or rate <= throughput):
         return Capacity(rate, Bottleneck.RATE)
-    if served is None:
+    if throughput is None:
         return Capacity(None, Bottleneck.UNKNOWN)
-    return Capacity(served, Bottleneck.CONCURRENCY if held else Bottleneck.SLOTS)
+    return Capacity(throughput, Bottleneck.CONCURRENCY if is_concurrency_bound else Bottleneck.SLOTS)
 
 
 def drain_us(waiting: int, attempts_each: float, per_second: float | None, offered: float) -> int | None:
     """Estimate the microseconds needed to drain the backlog at the current load, or None if it never drains."""
     if waiting <= 0:
         return 0
-    spare = (per_second or 0.0) - offered
-    if spare <= 0:
+    spare_per_second = (per_second or 0.0) - offered
+    if spare_per_second <= 0:
         return None
-    return math.ceil(waiting * attempts_each * 1e6 / spare)
+    return math.ceil(waiting * attempts_each * 1e6 / spare_per_second)
 
 
 def overloaded(capacity: Capacity, offered: float, lately: float, waiting: int) -> bool:

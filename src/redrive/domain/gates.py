@@ -107,9 +107,9 @@ class Rate:
                 "the period of a rate must be 1 ms to 31 days", param="rate", hint="for example 10/s or 500/h"
             )
         if self.per_us % 1000 and looks_like_seconds(self.per_us):  # whole milliseconds are a plausible period
-            meant = f'for seconds, write Rate.parse("{self.tokens}/{self.per_us}s")'
+            suggestion = f'for seconds, write Rate.parse("{self.tokens}/{self.per_us}s")'
             warn(
-                f"the period of Rate({self.tokens}, {self.per_us}) is in microseconds: {meant}",
+                f"the period of Rate({self.tokens}, {self.per_us}) is in microseconds: {suggestion}",
                 UnitWarning,
                 stacklevel=3,
             )
@@ -129,18 +129,18 @@ class Rate:
         return min(MAX_TOKENS, max(1, math.floor(self.per_second * BURST_S)))
 
     def __str__(self) -> str:
-        unit, us = next((unit, us) for unit, us in _UNITS.items() if self.per_us % us == 0)
-        count = self.per_us // us
+        unit, unit_us = next((unit, unit_us) for unit, unit_us in _UNITS.items() if self.per_us % unit_us == 0)
+        count = self.per_us // unit_us
         return f"{self.tokens}/{'' if count == 1 else count}{unit}"
 
     @classmethod
     def parse(cls, text: str) -> Rate:
         """Parse ``5/s``, ``100/min``, ``500/h``, ``10000/d`` or ``30/10s``. Raises :class:`InvalidInput`."""
-        found = _RATE.fullmatch(text.strip()) if isinstance(text, str) else None
-        if found is None:
+        match = _RATE.fullmatch(text.strip()) if isinstance(text, str) else None
+        if match is None:
             raise InvalidInput("not a rate", param="rate", hint="for example 5/s, 100/min, 500/h or 30/10s")
-        span = found[2] if found[2][0].isdigit() else "1" + found[2]
-        return cls(int(found[1].replace("_", "")), duration_us(span.replace("min", "m"), "rate"))
+        period = match[2] if match[2][0].isdigit() else "1" + match[2]
+        return cls(int(match[1].replace("_", "")), duration_us(period.replace("min", "m"), "rate"))
 
 
 _RATE: Final = re.compile(r"([0-9][0-9_]{0,8}) ?/ ?([0-9]{0,13}(?:us|ms|s|min|m|h|d))")
@@ -161,11 +161,11 @@ class Limit:
     def __post_init__(self) -> None:
         if self.burst is not None and self.rate is None:
             raise InvalidInput("burst requires a rate", param="burst", hint="set a rate, or remove burst")
-        for name, most in (("burst", MAX_TOKENS), ("concurrency", MAX_CONCURRENCY), ("max_waiting", 10**9)):
+        for name, maximum in (("burst", MAX_TOKENS), ("concurrency", MAX_CONCURRENCY), ("max_waiting", 10**9)):
             value = getattr(self, name)
-            if value is not None and (isinstance(value, bool) or not 1 <= value <= most):
+            if value is not None and (isinstance(value, bool) or not 1 <= value <= maximum):
                 hint = "to stop all attempts, use a pause instead" if name == "concurrency" else None
-                raise InvalidInput(f"{name} must be 1 to {most:,}", param=name, hint=hint)
+                raise InvalidInput(f"{name} must be 1 to {maximum:,}", param=name, hint=hint)
         if self.rate is not None and (self.burst or 1) * self.rate.interval_ns > FULL_WITHIN_US * 1000:
             hint = "use a smaller burst or a higher rate"
             raise InvalidInput(
@@ -213,8 +213,8 @@ def paced(before: Rate | None, succeeded: int, refused: int) -> Rate | None:
     """
     if before is None:
         return Rate(min(max(1, succeeded), FASTEST_PACE // 60), 1_000_000)
-    now = before.per_second * 60
-    per_minute = math.floor(now * 0.7) if refused else math.ceil(now * 1.25)
+    current_per_minute = before.per_second * 60
+    per_minute = math.floor(current_per_minute * 0.7) if refused else math.ceil(current_per_minute * 1.25)
     if per_minute > FASTEST_PACE:
         return None
     return (
@@ -241,8 +241,8 @@ def spent(tat_ns: int, interval_ns: int, now_us: int, used: int) -> int:
 
 def refilled_at(tat_ns: int, interval_ns: int, burst: int, wanted: int) -> int:
     """Return the ledger time in microseconds at which ``wanted`` tokens, capped at the burst, are available."""
-    spare = burst - wanted if wanted < burst else 0
-    return -((spare * interval_ns - tat_ns) // 1000)
+    spare_tokens = burst - wanted if wanted < burst else 0
+    return -((spare_tokens * interval_ns - tat_ns) // 1000)
 
 
 def chunk(interval_ns: int, burst: int) -> int:

@@ -43,7 +43,7 @@ Key = KeyPart | Sequence[KeyPart]
 
 _PREAMBLE: Final = b"redrive\x01"
 _ALPHABET: Final = "0123456789abcdefghjkmnpqrstvwxyz"
-_PAIRS: Final = [a + b for a in _ALPHABET for b in _ALPHABET]
+_PAIRS: Final = [high + low for high in _ALPHABET for low in _ALPHABET]
 """Lookup table that encodes two characters at a time, because IDs are formatted on the hot path."""
 _DECODE: Final = {
     **{c: i for i, c in enumerate(_ALPHABET)},
@@ -74,7 +74,7 @@ Enqueuing the same job twice with ``UNIQUE`` creates two deliveries, which is wh
 """
 
 
-def _item(tag: bytes, content: bytes) -> bytes:
+def _encode_tagged(tag: bytes, content: bytes) -> bytes:
     return tag + len(content).to_bytes(8, "big") + content
 
 
@@ -82,23 +82,23 @@ def encode_part(part: KeyPart) -> bytes:
     """Encode one key part. Raises :class:`InvalidInput` for unsupported types and lone surrogates."""
     if isinstance(part, str):
         try:
-            return _item(b"s", part.encode("utf-8"))
+            return _encode_tagged(b"s", part.encode("utf-8"))
         except UnicodeEncodeError as exc:
             raise InvalidInput("a key part contains a lone surrogate, which is not valid Unicode", param="key") from exc
     if part is None:
-        return _item(b"n", b"")
+        return _encode_tagged(b"n", b"")
     if isinstance(part, bool):
-        return _item(b"o", b"\x01" if part else b"\x00")
+        return _encode_tagged(b"o", b"\x01" if part else b"\x00")
     if isinstance(part, int):
         if part.bit_length() > 256:
             raise InvalidInput("an integer key part is limited to 256 bits", param="key")
-        return _item(b"i", b"%d" % part)
+        return _encode_tagged(b"i", b"%d" % part)
     if isinstance(part, bytes):
-        return _item(b"b", part)
+        return _encode_tagged(b"b", part)
     if isinstance(part, UUID):
-        return _item(b"u", part.bytes)
+        return _encode_tagged(b"u", part.bytes)
     if isinstance(part, tuple | list):
-        return _item(b"l", b"".join(map(encode_part, part)))
+        return _encode_tagged(b"l", b"".join(map(encode_part, part)))
     raise InvalidInput(
         f"a key part cannot be a {type(part).__name__}",
         param="key",
@@ -110,8 +110,8 @@ def look_alikes(key: Key) -> list[Key]:
     """Return keys that print the same but differ in type, such as the integer 666 and the string "666"."""
     parts: tuple[KeyPart, ...] = tuple(key) if isinstance(key, tuple | list) else (key,)  # type: ignore[assignment]
     choices = [(part, *_other_types(part)) for part in parts[:4]]
-    found = [(*chosen, *parts[4:]) for chosen in itertools.product(*choices)][1:]
-    return [one if isinstance(key, tuple | list) else one[0] for one in found]
+    variants = [(*combination, *parts[4:]) for combination in itertools.product(*choices)][1:]
+    return [variant if isinstance(key, tuple | list) else variant[0] for variant in variants]
 
 
 def _other_types(part: KeyPart) -> Iterator[KeyPart]:
@@ -131,7 +131,7 @@ def derive(kind: str, *parts: KeyPart) -> bytes:
 
 
 @lru_cache(maxsize=4096)
-def _opening(kind: str, *parts: str) -> bytes:
+def _encode_prefix(kind: str, *parts: str) -> bytes:
     """Encode the leading parts of an ID, which all deliveries of one handler and tenant share."""
     return _PREAMBLE + encode_part(kind) + b"".join(map(encode_part, parts))
 
@@ -139,14 +139,14 @@ def _opening(kind: str, *parts: str) -> bytes:
 _encoded_text = lru_cache(maxsize=16384)(encode_part)
 
 
-def _digest(opening: bytes, last: bytes) -> bytes:
-    return hashlib.sha256(opening + last).digest()[:16]
+def _digest(prefix: bytes, suffix: bytes) -> bytes:
+    return hashlib.sha256(prefix + suffix).digest()[:16]
 
 
 @lru_cache(maxsize=1024)
 def _single_header(tag: bytes, length: int) -> bytes:
     """Encode a one-part tuple up to its part's content."""
-    return _item(b"l", _item(tag, bytes(length)))[:-length]
+    return _encode_tagged(b"l", _encode_tagged(tag, bytes(length)))[:-length]
 
 
 def encode_key(key: Key) -> bytes:
@@ -199,18 +199,18 @@ def key_text(key: Key) -> str:
 
 def delivery_id(handler: str, tenant: str, key: Key) -> bytes:
     """Derive a job's delivery ID from its handler, tenant and idempotency key."""
-    return hashlib.sha256(_opening("delivery", handler, tenant) + encode_key(key)).digest()[:16]
+    return hashlib.sha256(_encode_prefix("delivery", handler, tenant) + encode_key(key)).digest()[:16]
 
 
 def event_id(tenant: str, key: Key) -> bytes:
     """Derive an event's ID from its tenant and the publisher's event ID."""
-    return _digest(_opening("event", tenant), encode_key(key))
+    return _digest(_encode_prefix("event", tenant), encode_key(key))
 
 
 def webhook_delivery_id(tenant: str, event: bytes, destination: str) -> bytes:
     """Derive a webhook's delivery ID from its tenant, event ID and destination ID."""
     parts = encode_part(event) + _encoded_text(destination)
-    return _digest(_opening("delivery", WEBHOOK, tenant), _item(b"l", parts))
+    return _digest(_encode_prefix("delivery", WEBHOOK, tenant), _encode_tagged(b"l", parts))
 
 
 def replay_id(delivery: bytes, generation: int) -> bytes:
@@ -220,7 +220,7 @@ def replay_id(delivery: bytes, generation: int) -> bytes:
 
 def attempt_id(delivery: bytes, fence: int) -> bytes:
     """Derive an attempt's ID from its fencing token. It is unique per request, across generations."""
-    return _digest(_opening("attempt"), _item(b"b", delivery) + encode_part(fence))
+    return _digest(_encode_prefix("attempt"), _encode_tagged(b"b", delivery) + encode_part(fence))
 
 
 def to_text(prefix: str, raw: bytes) -> str:

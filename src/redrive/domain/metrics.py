@@ -56,5 +56,5 @@ def bucket_names(bounds_s: Sequence[float]) -> tuple[str, ...]:
 
 def in_buckets(values: Sequence[int], bounds: Sequence[int]) -> list[int]:
     """Count sorted values into histogram buckets with these inclusive upper bounds, and a last bucket for the rest."""
-    upto = [0, *(bisect_right(values, bound) for bound in bounds), len(values)]
-    return [above - below for below, above in pairwise(upto)]
+    cumulative_counts = [0, *(bisect_right(values, bound) for bound in bounds), len(values)]
+    return [upper - lower for lower, upper in pairwise(cumulative_counts)]

@@ -48,7 +48,7 @@ class Topology:
             queue
             for queue in self.queues
             if queue not in self.bindings
-            or any(_matches(pattern, routing_key) for pattern in self.bindings[queue].get(exchange, ()))
+            or any(_topic_matches(pattern, routing_key) for pattern in self.bindings[queue].get(exchange, ()))
         ]
 
 
@@ -75,24 +75,27 @@ class _Route(NamedTuple):
 
 def locate(message: QueueMessage, topology: Topology) -> Origin:
     """Find the origin of a RabbitMQ message, or of an SQS message for which SQS reported no source queue."""
-    deaths, route = _deaths(message.headers), _spring_route(message.headers)
-    named = {*_republished_from(message, route), *_dead_lettered_from(deaths, topology)}
-    queue, doubt = _choose(named, deaths, route, topology)
+    deaths, route = _parse_x_death(message.headers), _spring_route(message.headers)
+    named_queues = {*_republished_from(message, route), *_dead_lettered_from(deaths, topology)}
+    queue, doubt = _choose_origin(named_queues, deaths, route, topology)
     keys = [death.routing_key for death in deaths if death.queue == queue] + ([route.routing_key] if route else [])
     return Origin(queue, next((key for key in keys if key is not None), queue), doubt)
 
 
-def _choose(
-    named: set[str], deaths: Sequence[_Death], route: _Route | None, topology: Topology
+def _choose_origin(
+    named_queues: set[str], deaths: Sequence[_Death], route: _Route | None, topology: Topology
 ) -> tuple[str, str | None]:
     """Return the origin and the doubt about it, given the queues that the headers name."""
-    possible = list(topology.queues)
-    bound: set[str] = set()
+    possible_queues = list(topology.queues)
+    bound_queues: set[str] = set()
     if route and route.exchange and not route.exchange.startswith(RETURN_EXCHANGE):
-        possible = topology.subscribers(route.exchange, route.routing_key)
-        bound = {*possible} & topology.bindings.keys() if len(possible) == 1 else set()
-    if len(candidates := named | bound) == 1:
-        return candidates.pop(), None if named else "only its bindings match the message's exchange and routing key"
+        possible_queues = topology.subscribers(route.exchange, route.routing_key)
+        bound_queues = {*possible_queues} & topology.bindings.keys() if len(possible_queues) == 1 else set()
+    if len(candidates := named_queues | bound_queues) == 1:
+        return (
+            candidates.pop(),
+            None if named_queues else "only its bindings match the message's exchange and routing key",
+        )
     if candidates:
         if topology.default in candidates:
             return str(topology.default), "it has default_origin"
@@ -100,34 +103,34 @@ def _choose(
 
     # Any deaths are expiries or overflows in queues that are not configured, usually the delay before a retry.
     history = [death.queue for death in deaths if not _is_retry_queue(death.queue)]
-    if history and len(owners := [queue for queue in possible if _is_retry_queue(history[0], queue)]) == 1:
+    if history and len(owners := [queue for queue in possible_queues if _is_retry_queue(history[0], queue)]) == 1:
         return owners[0], f"the message waited in its retry queue {history[0]}"
-    if topology.default in possible:
+    if topology.default in possible_queues:
         return str(topology.default), "it has default_origin"
     if history:
         return "", f"the message expired or overflowed in {history[0]}, which is not configured"
     # A route or a common retry queue suggests other consumers, unless the dead-letter queue is named after this one.
-    is_dedicated = len(topology.queues) == len(possible) == 1 and not topology.shared
-    if is_dedicated and (not (route or deaths) or _is_retry_queue(topology.dead, possible[0])):
-        return possible[0], "no other queue is known to use the dead-letter queue"
+    is_dedicated = len(topology.queues) == len(possible_queues) == 1 and not topology.shared
+    if is_dedicated and (not (route or deaths) or _is_retry_queue(topology.dead, possible_queues[0])):
+        return possible_queues[0], "no other queue is known to use the dead-letter queue"
     if route:
         return "", "the headers give only an exchange and routing key; set bindings or default_origin"
     return "", "the headers name no queue, and other queues may use the dead-letter queue; see default_origin"
 
 
-def _deaths(headers: Mapping[str, Any]) -> list[_Death]:
+def _parse_x_death(headers: Mapping[str, Any]) -> list[_Death]:
     """Read RabbitMQ's history, newest first. See https://www.rabbitmq.com/docs/dlx."""
     entries = headers.get("x-death")
     deaths = []
     for entry in entries if isinstance(entries, list) else ():
-        if isinstance(entry, dict) and (queue := _text(entry.get("queue"))):
+        if isinstance(entry, dict) and (queue := _header_text(entry.get("queue"))):
             keys = entry.get("routing-keys")
-            key = _text(keys[0]) if keys and isinstance(keys, list) else None
-            deaths.append(_Death(queue, _text(entry.get("reason")), key))
-    for which in ("last", "first"):  # these can outlive x-death when a client republishes the message
-        queue = _text(headers.get(f"x-{which}-death-queue"))
+            key = _header_text(keys[0]) if keys and isinstance(keys, list) else None
+            deaths.append(_Death(queue, _header_text(entry.get("reason")), key))
+    for position in ("last", "first"):  # these can outlive x-death when a client republishes the message
+        queue = _header_text(headers.get(f"x-{position}-death-queue"))
         if queue and all(death.queue != queue for death in deaths):
-            deaths.append(_Death(queue, _text(headers.get(f"x-{which}-death-reason")) or "rejected"))
+            deaths.append(_Death(queue, _header_text(headers.get(f"x-{position}-death-reason")) or "rejected"))
     return deaths
 
 
@@ -137,8 +140,8 @@ def _dead_lettered_from(deaths: Sequence[_Death], topology: Topology) -> Iterato
         is_configured = death.queue in topology.queues
         if death.reason in _CONSUMER_FAILURES:
             # The consumer of a retry or dead-letter queue only passes on another consumer's failure.
-            earlier = [other.queue for other in deaths[index + 1 :] if other.reason in _CONSUMER_FAILURES]
-            is_relay = earlier and any(_is_retry_queue(death.queue, queue) for queue in ("", *earlier))
+            earlier_queues = [older.queue for older in deaths[index + 1 :] if older.reason in _CONSUMER_FAILURES]
+            is_relay = earlier_queues and any(_is_retry_queue(death.queue, queue) for queue in ("", *earlier_queues))
             if is_configured or not is_relay:
                 yield death.queue
                 return
@@ -148,17 +151,19 @@ def _dead_lettered_from(deaths: Sequence[_Death], topology: Topology) -> Iterato
 
 def _spring_route(headers: Mapping[str, Any]) -> _Route | None:
     """Read the route that Spring AMQP's ``RepublishMessageRecoverer`` and Spring Cloud Stream record."""
-    exchange, key = _text(headers.get("x-original-exchange")), _text(headers.get("x-original-routingKey"))
+    exchange, key = _header_text(headers.get("x-original-exchange")), _header_text(headers.get("x-original-routingKey"))
     return None if exchange is None and key is None else _Route(exchange, key or "")
 
 
 def _republished_from(message: QueueMessage, route: _Route | None) -> Iterator[str]:
     """Yield the queues that frameworks recorded when they moved the message to an error queue."""
     headers = message.headers
-    names = [_text(headers.get(name)) for name in _QUEUE_HEADERS]
-    names.append((_text(headers.get("rbs2-source-queue")) or "").partition("@")[0])  # Rebus: QUEUE or QUEUE@EXCHANGE
+    names = [_header_text(headers.get(name)) for name in _QUEUE_HEADERS]
+    names.append(
+        (_header_text(headers.get("rbs2-source-queue")) or "").partition("@")[0]
+    )  # Rebus: QUEUE or QUEUE@EXCHANGE
     # MassTransit: rabbitmq://HOST/VHOST/NAME or amazonsqs://REGION/NAME. The option queue overrides the name.
-    path, _, options = (_text(headers.get("MT-Fault-InputAddress")) or "").partition("?")
+    path, _, options = (_header_text(headers.get("MT-Fault-InputAddress")) or "").partition("?")
     override = re.search("(?:^|&)queue=([^&]+)", options)
     names.append(override[1] if override else path.rpartition("/")[2])
     # NServiceBus on SQS keeps its headers as JSON, in one attribute or in an envelope around the body.
@@ -177,21 +182,21 @@ def _is_retry_queue(name: str, queue: str = "") -> bool:
 
     Without ``queue``, return whether it consists of such words alone, as in ``retry.5s``.
     """
-    words, base = _words(name), _words(queue)
-    for start in range(len(words) - len(base) + 1 if base else 1):
-        if words[start : start + len(base)] == base:
-            before, after = words[:start], words[start + len(base) :]
+    words, queue_words = _split_words(name), _split_words(queue)
+    for start in range(len(words) - len(queue_words) + 1 if queue_words else 1):
+        if words[start : start + len(queue_words)] == queue_words:
+            before, after = words[:start], words[start + len(queue_words) :]
             # The first added word must not be a number, or orders.2.retry would belong to orders.
-            if (added := before + after) and _RETRY_WORD.fullmatch(added[0]):
-                return all(_RETRY_WORD.fullmatch(word) or _QUALIFIER.fullmatch(word) for word in added)
+            if (added_words := before + after) and _RETRY_WORD.fullmatch(added_words[0]):
+                return all(_RETRY_WORD.fullmatch(word) or _QUALIFIER.fullmatch(word) for word in added_words)
     return False
 
 
-def _words(name: str) -> list[str]:
+def _split_words(name: str) -> list[str]:
     return re.findall(r"[^\W_]+", name.lower())
 
 
-def _matches(pattern: str, routing_key: str) -> bool:
+def _topic_matches(pattern: str, routing_key: str) -> bool:
     """Match as a topic exchange does: ``*`` is one word, and ``#`` is any number of words."""
     words = routing_key.split(".") if routing_key else []
     positions = {0}
@@ -199,7 +204,7 @@ def _matches(pattern: str, routing_key: str) -> bool:
         if part == "#":
             positions = set(range(min(positions, default=len(words) + 1), len(words) + 1))
         else:
-            positions = {at + 1 for at in positions if at < len(words) and part in ("*", words[at])}
+            positions = {index + 1 for index in positions if index < len(words) and part in ("*", words[index])}
     return len(words) in positions
 
 
@@ -212,10 +217,10 @@ def _json_field(document: Any, *path: str) -> str | None:
             value = value[name]
     except (ValueError, TypeError, KeyError, RecursionError):
         return None
-    return _text(value)
+    return _header_text(value)
 
 
-def _text(value: Any) -> str | None:
+def _header_text(value: Any) -> str | None:
     """Return a header's value as text that can be stored, or None if it has another type."""
     if isinstance(value, bytes):
         return value.decode(errors="replace")

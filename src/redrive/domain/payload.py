@@ -22,8 +22,8 @@ _SURROGATE = re.compile("[\ud800-\udfff]")
 # Digits become 0 and E becomes e, so that numbers that may exceed a double are found by plain searches.
 _SHAPE = bytes(48 if 48 <= code <= 57 else 101 if code == 69 else code for code in range(256))
 _LONG_NUMBER = b"0" * 200
-_STEPS = dict(zip(b"[]{}", (1, -1, 1, -1), strict=True))
-_NO_BRACKETS = bytes(set(range(256)) - _STEPS.keys())
+_DEPTH_CHANGES = dict(zip(b"[]{}", (1, -1, 1, -1), strict=True))
+_NON_BRACKET_BYTES = bytes(set(range(256)) - _DEPTH_CHANGES.keys())
 _MAX_INT_BITS = 8192
 # Possessive quantifiers and an optional closing quote keep this linear on any input.
 _STRING_TOKEN = re.compile(r'"(?:[^"\\]++|\\.)*+"?', re.DOTALL)
@@ -52,9 +52,9 @@ def canonical_json(value: object) -> bytes:
         except ValueError:  # a non-finite number or lone surrogate; _walk locates it
             pass
     try:
-        _walk(value, 0)
-    except _Refused as refused:
-        raise PayloadInvalid(_where(refused), param="payload") from None
+        _validate_value(value, 0)
+    except _Refused as error:
+        raise PayloadInvalid(_error_message(error), param="payload") from None
     return _ENCODER.encode(value).encode("utf-8")
 
 
@@ -63,9 +63,11 @@ _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, sort_keys=True,
 
 def _reusable_encoder() -> Callable[[object, int], Iterable[str]]:
     """Return ``_ENCODER`` as a function for values without cycles. ``encode`` would build a new C encoder per call."""
-    if (make := getattr(json.encoder, "c_make_encoder", None)) is not None:
+    if (make_encoder := getattr(json.encoder, "c_make_encoder", None)) is not None:
         with contextlib.suppress(TypeError):  # it is undocumented, so its parameters may change
-            return make(None, _ENCODER.default, json.encoder.encode_basestring, None, ":", ",", True, False, False)  # type: ignore[no-any-return]
+            return make_encoder(
+                None, _ENCODER.default, json.encoder.encode_basestring, None, ":", ",", True, False, False
+            )  # type: ignore[no-any-return]
     return lambda value, level: (_ENCODER.encode(value),)
 
 
@@ -74,7 +76,7 @@ _SCALARS = frozenset((str, int, float, bool, type(None)))
 
 
 def _is_plain(value: object, depth: int) -> bool:
-    """Return whether the value has only plain JSON types and string keys within ``depth``, and can skip ``_walk``."""
+    """Return whether the value has only plain JSON types and string keys within ``depth``, and can skip ``_validate_value``."""
     kind = type(value)
     if kind in _SCALARS:
         return True
@@ -110,7 +112,7 @@ def parse_json_bytes(body: bytes, *, unique_keys: bool = False) -> object:
     value: object = None
     if reason is None:
         # The bracket count is a cheap upper bound on depth, and is enough for most payloads.
-        if body.count(b"{") + body.count(b"[") > MAX_DEPTH and _depth(text) > MAX_DEPTH:
+        if body.count(b"{") + body.count(b"[") > MAX_DEPTH and _nesting_depth(text) > MAX_DEPTH:
             raise PayloadInvalid(f"the payload is nested deeper than {MAX_DEPTH} levels", param="payload")
         value, reason = _parse(text, suspicious=_is_suspicious(body), unique_keys=unique_keys)
     if reason is not None:
@@ -128,18 +130,18 @@ def _decode(body: bytes) -> tuple[str, str | None]:
 
 
 def _parse(text: str, *, suspicious: bool, unique_keys: bool) -> tuple[object, str | None]:
-    hook = _unique_object if unique_keys else _every_object if suspicious else None
+    hook = _unique_object if unique_keys else _validated_object if suspicious else None
     try:
         value: object = _DECODERS[hook].decode(text)
         if suspicious:
-            _walk(value, 0)
+            _validate_value(value, 0)
     except json.JSONDecodeError as error:
         if not text.strip():
             return None, "the payload is not JSON: it is empty"
-        place = f"character {error.pos}" if error.lineno == 1 else f"line {error.lineno}, column {error.colno}"
-        return None, f"the payload is not JSON: {error.msg} at {place}"
+        location = f"character {error.pos}" if error.lineno == 1 else f"line {error.lineno}, column {error.colno}"
+        return None, f"the payload is not JSON: {error.msg} at {location}"
     except _Refused as refused:
-        return None, _where(refused)
+        return None, _error_message(refused)
     except ValueError:
         return None, "the payload contains an integer with too many digits"
     return value, None
@@ -157,37 +159,37 @@ def _is_suspicious(body: bytes) -> bool:
 
 
 def _unique_object(pairs: list[tuple[str, object]]) -> dict[str, object]:
-    found = dict(pairs)
-    if len(found) != len(pairs):
-        _every_object(pairs)  # report invalid values first
+    mapping = dict(pairs)
+    if len(mapping) != len(pairs):
+        _validated_object(pairs)  # report invalid values first
         raise _Refused("an object has a duplicate key")
-    return found
+    return mapping
 
 
-def _every_object(pairs: list[tuple[str, object]]) -> dict[str, object]:
+def _validated_object(pairs: list[tuple[str, object]]) -> dict[str, object]:
     """Build a dict, also validating the values that duplicate keys would overwrite."""
-    found = dict(pairs)
-    if len(found) != len(pairs):
+    mapping = dict(pairs)
+    if len(mapping) != len(pairs):
         for key, value in pairs:
-            _walk({key: value}, 0)
-    return found
+            _validate_value({key: value}, 0)
+    return mapping
 
 
 # Built once, because json.loads with options creates a decoder per call.
 _DECODERS = {
     hook: json.JSONDecoder(parse_constant=float, object_pairs_hook=hook)
-    for hook in (None, _unique_object, _every_object)
+    for hook in (None, _unique_object, _validated_object)
 }
 
 
-def _depth(text: str) -> int:
+def _nesting_depth(text: str) -> int:
     # Without escapes, splitting on quotes alternates between structure and string content.
-    outside = _STRING_TOKEN.sub("", text) if "\\" in text else "".join(text.split('"')[::2])
-    brackets = outside.encode("utf-8").translate(None, _NO_BRACKETS)
-    return max(accumulate(map(_STEPS.__getitem__, brackets)), default=0)
+    structure = _STRING_TOKEN.sub("", text) if "\\" in text else "".join(text.split('"')[::2])
+    brackets = structure.encode("utf-8").translate(None, _NON_BRACKET_BYTES)
+    return max(accumulate(map(_DEPTH_CHANGES.__getitem__, brackets)), default=0)
 
 
-def _walk(value: object, depth: int) -> None:
+def _validate_value(value: object, depth: int) -> None:
     if isinstance(value, str):
         if not value.isascii() and _SURROGATE.search(value):
             raise _Refused("a lone surrogate is not valid Unicode")
@@ -200,43 +202,45 @@ def _walk(value: object, depth: int) -> None:
         if not math.isfinite(value):
             raise _Refused("a number that is not finite")
     elif isinstance(value, dict):
-        _descend(value.items(), depth, _key_part)
+        _validate_children(value.items(), depth, _key_part)
     elif isinstance(value, (list, tuple)):
-        _descend(enumerate(value), depth, _index_part)
+        _validate_children(enumerate(value), depth, _index_part)
     else:
         raise _Refused(f"{type(value).__name__} is not a JSON type")
 
 
-def _descend(items: Iterable[tuple[object, object]], depth: int, part: Callable[[object], str]) -> None:
+def _validate_children(
+    items: Iterable[tuple[object, object]], depth: int, format_part: Callable[[object], str]
+) -> None:
     if depth >= MAX_DEPTH:
         raise _Refused(f"nested deeper than {MAX_DEPTH} levels")
     for key, item in items:
         try:
-            if part is _key_part:
+            if format_part is _key_part:
                 if not isinstance(key, str):
                     raise _Refused(f"a key must be text, not {type(key).__name__}")
-                _walk(key, 0)
-            _walk(item, depth + 1)
-        except _Refused as refused:
-            refused.path.append(part(key))
+                _validate_value(key, 0)
+            _validate_value(item, depth + 1)
+        except _Refused as error:
+            error.path.append(format_part(key))
             raise
 
 
 def _key_part(key: object) -> str:
     if isinstance(key, str) and _PLAIN_KEY.fullmatch(key):
         return f".{key}"
-    shown = json.dumps(key[:40]) if isinstance(key, str) else type(key).__name__
-    return f"[{shown}]"
+    key_text = json.dumps(key[:40]) if isinstance(key, str) else type(key).__name__
+    return f"[{key_text}]"
 
 
 def _index_part(index: object) -> str:
     return f"[{index}]"
 
 
-def _where(refused: _Refused) -> str:
-    parts = refused.path[::-1]
-    shown = "".join(parts[:12]) + ("..." if len(parts) > 12 else "")
-    return f"the payload cannot be stored: ${shown}: {refused.reason}"
+def _error_message(error: _Refused) -> str:
+    parts = error.path[::-1]
+    path_text = "".join(parts[:12]) + ("..." if len(parts) > 12 else "")
+    return f"the payload cannot be stored: ${path_text}: {error.reason}"
 
 
 MAX_SCHEMA_BYTES = 262_144

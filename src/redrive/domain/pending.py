@@ -59,8 +59,8 @@ class PendingTiming(NamedTuple):
         The deadline of any other job is fixed, and a later time raises :class:`~redrive.errors.Conflict`.
         """
         if not self.attempted:
-            left = min(self.max_age, self.deadline_at - max(self.due_at, now))
-            return self._replace(due_at=due_at, deadline_at=max(self.deadline_at, due_at + left))
+            remaining_us = min(self.max_age, self.deadline_at - max(self.due_at, now))
+            return self._replace(due_at=due_at, deadline_at=max(self.deadline_at, due_at + remaining_us))
         if due_at >= self.deadline_at:
             raise Conflict(
                 "the pending job is being retried, and would reach its maximum age before the new time",

@@ -99,31 +99,31 @@ class Policy:
         on_unknown: OnUnknown | str = OnUnknown.RETRY,
         count_throttled: bool = False,
     ) -> None:
-        put = object.__setattr__  # the dataclass is frozen
-        put(self, "max_attempts", max_attempts)
-        put(self, "max_age", _time(max_age, "max_age"))
-        put(self, "base", _time(base, "base"))
-        put(self, "factor", factor)
-        put(self, "cap", _time(cap, "cap"))
-        put(self, "floor", _time(floor, "floor"))
-        put(self, "jitter", jitter)
-        put(self, "retry_after_cap", _time(retry_after_cap, "retry_after_cap"))
-        put(self, "on_unknown", on_unknown)
-        put(self, "count_throttled", count_throttled)
-        self._check()
+        set_field = object.__setattr__  # the dataclass is frozen
+        set_field(self, "max_attempts", max_attempts)
+        set_field(self, "max_age", _parse_duration(max_age, "max_age"))
+        set_field(self, "base", _parse_duration(base, "base"))
+        set_field(self, "factor", factor)
+        set_field(self, "cap", _parse_duration(cap, "cap"))
+        set_field(self, "floor", _parse_duration(floor, "floor"))
+        set_field(self, "jitter", jitter)
+        set_field(self, "retry_after_cap", _parse_duration(retry_after_cap, "retry_after_cap"))
+        set_field(self, "on_unknown", on_unknown)
+        set_field(self, "count_throttled", count_throttled)
+        self._validate()
 
-    def _check(self) -> None:
+    def _validate(self) -> None:
         if isinstance(self.max_attempts, bool) or not isinstance(self.max_attempts, int):
-            kind = type(self.max_attempts).__name__
-            raise ConfigError(f"policy max_attempts must be an integer, not {kind}", param="max_attempts")
+            type_name = type(self.max_attempts).__name__
+            raise ConfigError(f"policy max_attempts must be an integer, not {type_name}", param="max_attempts")
         if not isinstance(self.count_throttled, bool):
             raise ConfigError("policy count_throttled must be true or false", param="count_throttled")
-        for name, words in (("jitter", Jitter), ("on_unknown", OnUnknown)):
+        for name, enum_type in (("jitter", Jitter), ("on_unknown", OnUnknown)):
             try:
-                object.__setattr__(self, name, words(getattr(self, name)))
+                object.__setattr__(self, name, enum_type(getattr(self, name)))
             except ValueError:
                 raise ConfigError(
-                    f"policy {name} must be one of {', '.join(word.value for word in words)}", param=name
+                    f"policy {name} must be one of {', '.join(member.value for member in enum_type)}", param=name
                 ) from None
         if not 1 <= self.max_attempts <= MAX_ATTEMPTS:
             raise ConfigError(f"policy max_attempts must be 1 to {MAX_ATTEMPTS}", param="max_attempts")
@@ -148,13 +148,13 @@ class Policy:
         The exponent is capped first, since ``2.0 ** 1024`` overflows. The power uses integer thousandths of ``factor``
         to avoid rounding errors.
         """
-        milli = round(self.factor * 1000)
-        if milli == 1000 or not 0 < self.base < self.cap:
+        factor_milli = round(self.factor * 1000)
+        if factor_milli == 1000 or not 0 < self.base < self.cap:
             return min(self.base, self.cap)
         exponent = max(attempt - 1, 0)
         if exponent > _EXPONENT_LIMIT:
             return self.cap
-        product: int = self.base * milli**exponent // 1000**exponent
+        product: int = self.base * factor_milli**exponent // 1000**exponent
         return min(product, self.cap)
 
     def delay(self, attempt: int, u: float, retry_after: int | None = None) -> int:
@@ -167,16 +167,16 @@ class Policy:
                 backoff. Unless jitter is ``none``, a random fraction of the backoff is added to it, so that throttled
                 deliveries do not all retry at once.
         """
-        ceiling = self.max_delay(attempt)
+        max_backoff = self.max_delay(attempt)
         if not 0.0 <= u <= 1.0:
             u = 1.0 if u > 1.0 else 0.0  # NaN becomes 0
-        spread = int(ceiling * u)
+        spread = int(max_backoff * u)
         if self.jitter is Jitter.FULL:
             backoff = spread
         elif self.jitter is Jitter.EQUAL:
-            backoff = ceiling // 2 + int((ceiling - ceiling // 2) * u)
+            backoff = max_backoff // 2 + int((max_backoff - max_backoff // 2) * u)
         else:
-            backoff = int(ceiling)
+            backoff = int(max_backoff)
             spread = 0
         if not self.floor <= backoff <= self.cap:
             backoff = int(min(max(backoff, self.floor), self.cap))
@@ -203,15 +203,15 @@ class Policy:
         Raises :class:`~redrive.errors.ConfigError` for invalid text or unknown fields, rather than ignoring them.
         """
         try:
-            given: dict[str, Any] = json.loads(text, parse_int=Microseconds)
-            return Policy(**given)
+            values: dict[str, Any] = json.loads(text, parse_int=Microseconds)
+            return Policy(**values)
         except ValueError as exc:
             raise ConfigError("a stored policy is not valid JSON") from exc
         except TypeError as exc:
             raise ConfigError("a stored policy has fields that this version does not support") from exc
 
 
-def _time(value: object, name: str) -> int:
+def _parse_duration(value: object, name: str) -> int:
     """Convert a policy duration to microseconds."""
     if isinstance(value, timedelta | str):
         try:
@@ -224,8 +224,8 @@ def _time(value: object, name: str) -> int:
             f"policy {name} must be text or a timedelta, not {type(value).__name__}", param=name, hint=hint
         )
     if looks_like_seconds(value):
-        meant = f'write {name}="{value}s" for seconds, or "{value}us" for microseconds'
-        warn(f"policy {name}={value} is {value} microseconds: {meant}", UnitWarning, stacklevel=3)
+        suggestion = f'write {name}="{value}s" for seconds, or "{value}us" for microseconds'
+        warn(f"policy {name}={value} is {value} microseconds: {suggestion}", UnitWarning, stacklevel=3)
     return Microseconds(value)  # copies of this policy do not warn again
 
 

@@ -29,11 +29,11 @@ class ReplayLimit:
 
     def tightened_by(self, other: ReplayLimit) -> ReplayLimit:
         """Return the smaller size and the slower rate of the two limits."""
-        slower = max(other.rate, self.rate, key=lambda rate: rate.interval_ns)
-        return ReplayLimit(min(self.deliveries, other.deliveries), slower)
+        slower_rate = max(other.rate, self.rate, key=lambda rate: rate.interval_ns)
+        return ReplayLimit(min(self.deliveries, other.deliveries), slower_rate)
 
 
-def _ceiling(raw: object, name: str) -> ReplayLimit:
+def _parse_role_limit(raw: object, name: str) -> ReplayLimit:
     if not isinstance(raw, Mapping) or set(raw) != {"deliveries", "rate"}:
         raise InvalidInput(f'{name} must be a table, for example {{ deliveries = 5000, rate = "10/s" }}')
     return ReplayLimit(integer_in(0)(raw["deliveries"], f"{name}.deliveries"), Rate.parse(raw["rate"]))
@@ -45,7 +45,7 @@ def _causes(raw: object, name: str) -> frozenset[str]:
     return frozenset([raw] if isinstance(raw, str) else map(str, raw))
 
 
-_threshold: Final = optional(integer_in(0), "never")
+_parse_threshold: Final = optional(integer_in(0), "never")
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +57,7 @@ class RecoveryRules:
 
     approve_over: int | None = option(
         1000,
-        _threshold,
+        _parse_threshold,
         'A plan with more deliveries needs a second person\'s approval. ``"never"`` turns approval off.',
     )
     proof_for: frozenset[str] = option(
@@ -68,19 +68,26 @@ class RecoveryRules:
     )
     good_for: int = option(2 * HOUR, duration_us, "Time until a plan expires.", unit="us")
     operator: ReplayLimit = option(  # noqa: RUF009 - declares a field
-        ReplayLimit(5000, Rate(10, 1_000_000)), _ceiling, "Maximum size and rate of a replay for the operator role."
+        ReplayLimit(5000, Rate(10, 1_000_000)),
+        _parse_role_limit,
+        "Maximum size and rate of a replay for the operator role.",
     )
     approver: ReplayLimit = option(  # noqa: RUF009 - declares a field
-        ReplayLimit(100_000, Rate(100, 1_000_000)), _ceiling, "Maximum size and rate of a replay for the approver role."
+        ReplayLimit(100_000, Rate(100, 1_000_000)),
+        _parse_role_limit,
+        "Maximum size and rate of a replay for the approver role.",
     )
     approve_discard_over: int | None = option(
-        None, _threshold, "Discards of more dead letters need a second person's approval.", default_text='``"never"``'
+        None,
+        _parse_threshold,
+        "Discards of more dead letters need a second person's approval.",
+        default_text='``"never"``',
     )
 
     def __post_init__(self) -> None:
         if looks_like_seconds(self.good_for):
-            meant = f'for seconds, write RecoveryRules.parse({{"good_for": "{self.good_for}s"}})'
-            warn(f"good_for={self.good_for} is {self.good_for} microseconds: {meant}", UnitWarning, stacklevel=3)
+            suggestion = f'for seconds, write RecoveryRules.parse({{"good_for": "{self.good_for}s"}})'
+            warn(f"good_for={self.good_for} is {self.good_for} microseconds: {suggestion}", UnitWarning, stacklevel=3)
 
     @classmethod
     def parse(cls, raw: RecoveryRules | Mapping[str, Any]) -> Self:
@@ -99,15 +106,15 @@ class RecoveryRules:
         return cls(**values)
 
     def __str__(self) -> str:
-        alone = "any number" if self.approve_over is None else f"{self.approve_over:,}"
+        threshold_text = "any number" if self.approve_over is None else f"{self.approve_over:,}"
         roles = ", ".join(
-            f"an {name} {most.deliveries:,} at {most.rate}"
-            for name, most in (("operator", self.operator), ("approver", self.approver))
+            f"an {name} {limit.deliveries:,} at {limit.rate}"
+            for name, limit in (("operator", self.operator), ("approver", self.approver))
         )
-        proof = f"; proof for {', '.join(sorted(self.proof_for))}" if self.proof_for else ""
+        extra_rules = f"; proof for {', '.join(sorted(self.proof_for))}" if self.proof_for else ""
         if self.approve_discard_over is not None:
-            proof += f"; approval to discard more than {self.approve_discard_over:,}"
-        return f"{alone} without approval; at most {roles}{proof}; plans are good for {self.good_for // MINUTE} min"
+            extra_rules += f"; approval to discard more than {self.approve_discard_over:,}"
+        return f"{threshold_text} without approval; at most {roles}{extra_rules}; plans are good for {self.good_for // MINUTE} min"
 
     def tightened_by(self, other: RecoveryRules) -> RecoveryRules:
         """Return the stricter value of each rule."""

@@ -81,13 +81,13 @@ def may_go(
     imported messages that are published but may still fail again. They delay only the end of the canary batch.
     """
     if lately.released < canary:
-        most = canary - lately.released
+        allowance = canary - lately.released
     elif lately.ended < min(canary, lately.released):
-        most = 0
+        allowance = 0
     else:
-        most = max(_LEAST_UNDER_WAY, int(rate.per_second * UNDER_WAY_S)) - progress.under_way + watched
-    ahead = max(1, int(rate.per_second * AHEAD_S)) - unstarted
-    return max(0, min(most, ahead, progress.to_go))
+        allowance = max(_LEAST_UNDER_WAY, int(rate.per_second * UNDER_WAY_S)) - progress.under_way + watched
+    lookahead_allowance = max(1, int(rate.per_second * AHEAD_S)) - unstarted
+    return max(0, min(allowance, lookahead_allowance, progress.to_go))
 
 
 def fails_too_often(lately: ReplayProgress, canary: int, halt_percent: int, watched: int = 0) -> bool:

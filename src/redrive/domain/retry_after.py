@@ -49,41 +49,41 @@ def parse_retry_after(value: str | bytes | None, now_us: int) -> int | None:
         digits = text.lstrip("0")
         # Twelve digits are already beyond the clamp; int() of thousands of digits would raise.
         return TEN_YEARS if len(digits) > 11 else min(int(digits or "0") * SECOND, TEN_YEARS)
-    when = _http_date(text, now_us)
-    if when is None:
+    retry_at_s = _parse_http_date(text, now_us)
+    if retry_at_s is None:
         return None
-    return min(max(0, when * SECOND - now_us), TEN_YEARS)
+    return min(max(0, retry_at_s * SECOND - now_us), TEN_YEARS)
 
 
-def _http_date(text: str, now_us: int) -> int | None:
+def _parse_http_date(text: str, now_us: int) -> int | None:
     """Parse an HTTP-date into Unix seconds, or return None."""
     if match := _IMF_FIXDATE.fullmatch(text):
         day, month, year, hour, minute, second = match.groups()
-        return _seconds(int(year), _MONTHS[month], int(day), int(hour), int(minute), int(second))
+        return _to_unix_seconds(int(year), _MONTHS[month], int(day), int(hour), int(minute), int(second))
     if match := _ASCTIME.fullmatch(text):
         month, day, hour, minute, second, year = match.groups()
-        return _seconds(int(year), _MONTHS[month], int(day), int(hour), int(minute), int(second))
+        return _to_unix_seconds(int(year), _MONTHS[month], int(day), int(hour), int(minute), int(second))
     if match := _RFC_850.fullmatch(text):
         day, month, short_year, hour, minute, second = match.groups()
-        rest = (_MONTHS[month], int(day), int(hour), int(minute), int(second))
-        return _seconds(_full_year(int(short_year), rest, now_us), *rest)
+        month_to_second = (_MONTHS[month], int(day), int(hour), int(minute), int(second))
+        return _to_unix_seconds(_full_year(int(short_year), month_to_second, now_us), *month_to_second)
     return None
 
 
-def _full_year(short: int, rest: tuple[int, int, int, int, int], now_us: int) -> int:
+def _full_year(short_year: int, month_to_second: tuple[int, int, int, int, int], now_us: int) -> int:
     """Expand a two-digit year to the latest match that is at most 50 years ahead (RFC 9110, 5.6.7)."""
     try:
         now = _EPOCH + timedelta(microseconds=now_us)
     except OverflowError:
         return 0
     limit = (now.year + 50, now.month, now.day, now.hour, now.minute, now.second)
-    year = now.year - now.year % 100 + 100 + short
-    while (year, *rest) > limit:
+    year = now.year - now.year % 100 + 100 + short_year
+    while (year, *month_to_second) > limit:
         year -= 100
     return year
 
 
-def _seconds(year: int, month: int, day: int, hour: int, minute: int, second: int) -> int | None:
+def _to_unix_seconds(year: int, month: int, day: int, hour: int, minute: int, second: int) -> int | None:
     if hour > 23 or minute > 59 or second > 60:
         return None
     try:

@@ -11,18 +11,18 @@ def dealt(weights: dict[int, int], last: int, left: int, count: int) -> tuple[di
     position as ``last`` and ``left`` next time, so that many small calls allocate the same as one large call. The
     position is None if there are no tenants.
     """
-    turns = dict.fromkeys(weights, 0)
+    allocation = dict.fromkeys(weights, 0)
     if left:
-        turns[last] = min(left, count)
+        allocation[last] = min(left, count)
         if count <= left:
-            return turns, (last, left - count)
-    rounds, rest = divmod(count - left, sum(weights.values()) or 1)
+            return allocation, (last, left - count)
+    rounds, remainder = divmod(count - left, sum(weights.values()) or 1)
     order = [*(share for share in weights if share != last or not left), *([last] if left else ())]
-    then = (order[-1], 0) if order else None
+    resume_position = (order[-1], 0) if order else None
     for share in order:
-        more = min(weights[share], rest)
-        turns[share] += rounds * weights[share] + more
-        if more:
-            then = (share, weights[share] - more)
-        rest -= more
-    return turns, then
+        extra = min(weights[share], remainder)
+        allocation[share] += rounds * weights[share] + extra
+        if extra:
+            resume_position = (share, weights[share] - extra)
+        remainder -= extra
+    return allocation, resume_position

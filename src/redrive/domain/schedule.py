@@ -98,13 +98,13 @@ def decide_due_times(
     ``more`` means that later times are also due. ``busy`` means that the previous run is unfinished.
     """
     window = ON_TIME if schedule.catch_up is CatchUp.SKIP else schedule.window_us
-    decided: list[tuple[int, DueDecision]] = []
-    for at in due:
+    decisions: list[tuple[int, DueDecision]] = []
+    for due_at in due:
         if paused:
             decision = DueDecision.PAUSED
-        elif now - at > window:
+        elif now - due_at > window:
             decision = DueDecision.OUTSIDE_WINDOW
-        elif schedule.catch_up is not CatchUp.ALL and (more or at != due[-1]):
+        elif schedule.catch_up is not CatchUp.ALL and (more or due_at != due[-1]):
             decision = DueDecision.SUPERSEDED
         elif busy and schedule.overlap is Overlap.SKIP:
             decision = DueDecision.OVERLAP_SKIPPED
@@ -113,8 +113,8 @@ def decide_due_times(
         else:
             decision = DueDecision.RUN
             busy = True
-        decided.append((at, decision))
-    return decided
+        decisions.append((due_at, decision))
+    return decisions
 
 
 def starts_at(schedule: Schedule, due: int) -> int:

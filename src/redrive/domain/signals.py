@@ -8,7 +8,7 @@ from redrive.domain.outcome import Category
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
 
-_ALLOWED = frozenset(
+_ALLOWED_CATEGORIES = frozenset(
     {
         Category.PAYLOAD_INVALID,
         Category.POLICY,
@@ -96,9 +96,9 @@ class Permanent(Signal):
     def __init__(self, category: Category | object = Category.REJECTED, *reason: object) -> None:
         # Accept any argument: raising here would turn a permanent failure into a retry.
         super().__init__(category, *reason)
-        known = isinstance(category, str) and category in _ALLOWED
-        self.category = Category(str(category)) if known else Category.REJECTED
-        self.reason = " ".join(map(str, reason if known else self.args))
+        is_category = isinstance(category, str) and category in _ALLOWED_CATEGORIES
+        self.category = Category(str(category)) if is_category else Category.REJECTED
+        self.reason = " ".join(map(str, reason if is_category else self.args))
         """The human-readable reason, or an empty string."""
 
     def __str__(self) -> str:

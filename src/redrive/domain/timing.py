@@ -19,13 +19,13 @@ from redrive.errors import InvalidInput
 SHORTEST: Final = 10 * SECOND
 """The minimum interval. Schedulers poll about once a second, and coalesce the due times found in one poll."""
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-_TICK: Final = timedelta(microseconds=1)
-_ONE: Final = timedelta(days=1)
-_YEARS: Final = 50
+_MICROSECOND: Final = timedelta(microseconds=1)
+_ONE_DAY: Final = timedelta(days=1)
+_SEARCH_YEARS: Final = 50
 """Number of years to search for a matching day. 29 February falls on every weekday within 40 years."""
 _LAST: Final = 0
 """Represents ``L`` (last in the month) in a set of days."""
-_SHORT: Final = {
+_ALIASES: Final = {
     "@hourly": "0 * * * *",
     "@daily": "0 0 * * *",
     "@midnight": "0 0 * * *",
@@ -70,25 +70,34 @@ class Cron:
         InvalidInput: The expression is malformed or matches no date.
     """
 
-    __slots__ = ("_both", "_days", "_minutes", "_months", "_real_time", "_weekdays", "text", "zone")
+    __slots__ = (
+        "_days",
+        "_has_wildcard_time",
+        "_minutes",
+        "_months",
+        "_requires_both_day_fields",
+        "_weekdays",
+        "text",
+        "zone",
+    )
 
     def __init__(self, text: str, zone: tzinfo = UTC) -> None:
-        fields = _SHORT.get(text.strip().lower(), text).upper().split()
+        fields = _ALIASES.get(text.strip().lower(), text).upper().split()
         if len(fields) != len(_FIELDS):
             raise InvalidInput(
                 f"a cron expression must have 5 fields, not {len(fields)}",
                 param="cron",
                 hint='minute, hour, day of the month, month, day of the week: "30 2 * * MON-FRI" or @daily',
             )
-        fields = ["*" if one == "?" and place in (2, 4) else one for place, one in enumerate(fields)]
+        fields = ["*" if part == "?" and index in (2, 4) else part for index, part in enumerate(fields)]
         self.text = " ".join(fields)
         self.zone = zone
-        minutes, hours, self._days, self._months = map(_values, fields[:4], _FIELDS)
+        minutes, hours, self._days, self._months = map(_parse_field, fields[:4], _FIELDS)
         self._minutes = tuple(60 * hour + minute for hour in sorted(hours) for minute in sorted(minutes))
         self._weekdays = frozenset(_weekdays(fields[4]))
-        self._both = "*" in (fields[2][0], fields[4][0])
-        self._real_time = "*" in (fields[0][0], fields[1][0])
-        if next(self._dates(date(2000, 1, 1)), None) is None:
+        self._requires_both_day_fields = "*" in (fields[2][0], fields[4][0])
+        self._has_wildcard_time = "*" in (fields[0][0], fields[1][0])
+        if next(self._matching_dates(date(2000, 1, 1)), None) is None:
             raise InvalidInput(f"{self.text} is never due: no such day exists", param="cron")
 
     def __str__(self) -> str:
@@ -99,61 +108,63 @@ class Cron:
         for text, field in zip(self.text.split(), _FIELDS, strict=True):
             for term in text.split(","):
                 if int(term.partition("/")[2] or 1) > (len(field.words) or field.high - field.low + 1):
-                    (value,) = _values(term, field)
+                    (value,) = _parse_field(term, field)
                     yield f"{term} matches only {field.name} {value}, because the step exceeds the field's range"
 
     def after(self, us: int) -> Iterator[int]:
         """Yield the due times after ``us`` in order, indefinitely."""
-        for day in self._dates(self.local(us).date()):
-            for due in self._on(day):
-                if due > us:
-                    yield due
-                    us = due  # midnight can be due for both adjacent days; yield it once
+        for day in self._matching_dates(self.local(us).date()):
+            for due_at in self._due_times_on(day):
+                if due_at > us:
+                    yield due_at
+                    us = due_at  # midnight can be due for both adjacent days; yield it once
 
     def local(self, us: int) -> datetime:
         """Convert a time to the expression's time zone."""
-        return (_EPOCH + us * _TICK).astimezone(self.zone)
+        return (_EPOCH + us * _MICROSECOND).astimezone(self.zone)
 
-    def _dates(self, day: date) -> Iterator[date]:
+    def _matching_dates(self, day: date) -> Iterator[date]:
         """Yield the matching days, starting at ``day``."""
-        last = day.year + _YEARS
-        while day.year <= last:
+        last_year = day.year + _SEARCH_YEARS
+        while day.year <= last_year:
             if day.month not in self._months:
-                day = (day.replace(day=1) + 32 * _ONE).replace(day=1)
+                day = (day.replace(day=1) + 32 * _ONE_DAY).replace(day=1)
                 continue
             if self._matches(day):
-                last = day.year + _YEARS
+                last_year = day.year + _SEARCH_YEARS
                 yield day
-            day += _ONE
+            day += _ONE_DAY
 
     def _matches(self, day: date) -> bool:
-        of_month = day.day in self._days or (_LAST in self._days and (day + _ONE).day == 1)
-        weekday, is_last = day.isoweekday() % 7, (day + 7 * _ONE).month != day.month
-        of_week = (weekday, (day.day + 6) // 7) in self._weekdays or (is_last and (weekday, _LAST) in self._weekdays)
-        return of_month and of_week if self._both else of_month or of_week
+        day_matches = day.day in self._days or (_LAST in self._days and (day + _ONE_DAY).day == 1)
+        weekday, is_last = day.isoweekday() % 7, (day + 7 * _ONE_DAY).month != day.month
+        weekday_matches = (weekday, (day.day + 6) // 7) in self._weekdays or (
+            is_last and (weekday, _LAST) in self._weekdays
+        )
+        return day_matches and weekday_matches if self._requires_both_day_fields else day_matches or weekday_matches
 
-    def _on(self, day: date) -> Iterator[int]:
+    def _due_times_on(self, day: date) -> Iterator[int]:
         """Yield the due times of one local day. A day with a clock change is scanned minute by minute."""
-        begin, end = self._midnight(day), self._midnight(day + _ONE)
-        if end - begin == DAY:
-            yield from (begin + minute * MINUTE for minute in self._minutes)
+        start, end = self._midnight(day), self._midnight(day + _ONE_DAY)
+        if end - start == DAY:
+            yield from (start + minute * MINUTE for minute in self._minutes)
             return
-        to_come = list(reversed(self._minutes))
-        for due in range(begin, end, MINUTE):
-            local = self.local(due)
-            minute = 60 * local.hour + local.minute
-            if self._real_time:
+        pending_minutes = list(reversed(self._minutes))
+        for due_at in range(start, end, MINUTE):
+            local_time = self.local(due_at)
+            minute = 60 * local_time.hour + local_time.minute
+            if self._has_wildcard_time:
                 if minute in self._minutes:
-                    yield due
-            elif to_come and to_come[-1] <= minute:
-                while to_come and to_come[-1] <= minute:
-                    to_come.pop()
-                yield due
-        if to_come and begin < end and not self._real_time:
+                    yield due_at
+            elif pending_minutes and pending_minutes[-1] <= minute:
+                while pending_minutes and pending_minutes[-1] <= minute:
+                    pending_minutes.pop()
+                yield due_at
+        if pending_minutes and start < end and not self._has_wildcard_time:
             yield end  # the clock change skipped the rest of the day
 
     def _midnight(self, day: date) -> int:
-        return (datetime(day.year, day.month, day.day, tzinfo=self.zone) - _EPOCH) // _TICK
+        return (datetime(day.year, day.month, day.day, tzinfo=self.zone) - _EPOCH) // _MICROSECOND
 
 
 class Every:
@@ -183,45 +194,45 @@ class Every:
 Timing = Cron | Every
 
 
-def _values(text: str, field: _Field) -> frozenset[int]:
+def _parse_field(text: str, field: _Field) -> frozenset[int]:
     """Parse one field into the values that it matches. Raises :class:`InvalidInput` naming the field."""
-    found: set[int] = set()
+    values: set[int] = set()
     for term in text.split(","):
         if term == "L" and field.name == "day of the month":
-            found.add(_LAST)
+            values.add(_LAST)
             continue
         match = _TERM.fullmatch(term)
         if match is None or (match[1] == "*" and match[2]):
-            raise _refused(field, f"cannot parse {term!r}")
-        first = field.low if match[1] == "*" else _number(match[1], field)
+            raise _field_error(field, f"cannot parse {term!r}")
+        first = field.low if match[1] == "*" else _parse_number(match[1], field)
         last = field.high if match[1] == "*" or match[3] else first
         if match[2]:
-            last = _number(match[2], field)
+            last = _parse_number(match[2], field)
             if match[2] in ("SUN", "0") and field.high == 7 and first:
                 last = 7
         step = int(match[3] or 1)
         if first > last or not step:
-            raise _refused(field, f"{term!r} must have an ascending range and a step of at least 1")
-        found.update(range(first, last + 1, step))
-    return frozenset(found)
+            raise _field_error(field, f"{term!r} must have an ascending range and a step of at least 1")
+        values.update(range(first, last + 1, step))
+    return frozenset(values)
 
 
 def _weekdays(text: str) -> Iterator[tuple[int, int]]:
     """Parse the day of the week into pairs of a weekday and its occurrence in the month (1 to 5, or ``_LAST``)."""
     for term in text.split(","):
         if match := _NTH_WEEKDAY.fullmatch(term):
-            yield _number(match[1], _FIELDS[4]) % 7, int(match[2] or _LAST)
+            yield _parse_number(match[1], _FIELDS[4]) % 7, int(match[2] or _LAST)
         else:
-            yield from ((day % 7, nth) for day in _values(term, _FIELDS[4]) for nth in range(1, 6))
+            yield from ((day % 7, nth) for day in _parse_field(term, _FIELDS[4]) for nth in range(1, 6))
 
 
-def _number(word: str, field: _Field) -> int:
+def _parse_number(word: str, field: _Field) -> int:
     if word in field.words:
         return field.words.index(word) + (field.low if field.high == 12 else 0)
     if not word.isdecimal() or not field.low <= int(word[:9]) <= field.high:
-        raise _refused(field, f"{word!r} must be between {field.low} and {field.high}")
+        raise _field_error(field, f"{word!r} must be between {field.low} and {field.high}")
     return int(word)
 
 
-def _refused(field: _Field, why: str) -> InvalidInput:
-    return InvalidInput(f"invalid {field.name} in the cron expression: {why}", param="cron")
+def _field_error(field: _Field, reason: str) -> InvalidInput:
+    return InvalidInput(f"invalid {field.name} in the cron expression: {reason}", param="cron")

@@ -109,9 +109,9 @@ _UNITS: Mapping[str, int] = {
     "ms": 1_000,
     "us": 1,
 }
-_ORDER = list(_UNITS)
-_PIECE = re.compile(r"([0-9]{1,18})(?:\.([0-9]{1,12}))? ?(ms|us|[wdhms])", re.ASCII)
-_BARE = re.compile(r"([0-9]{1,18})(?:\.([0-9]{1,12}))?", re.ASCII)
+_UNIT_ORDER = list(_UNITS)
+_DURATION_PART = re.compile(r"([0-9]{1,18})(?:\.([0-9]{1,12}))? ?(ms|us|[wdhms])", re.ASCII)
+_BARE_NUMBER = re.compile(r"([0-9]{1,18})(?:\.([0-9]{1,12}))?", re.ASCII)
 
 
 def utc_us(value: datetime, param: str = "at") -> int:
@@ -137,23 +137,23 @@ def duration_us(value: timedelta | float | str, param: str = "duration") -> int:
     if isinstance(value, bool):
         raise InvalidInput(f"{param} must be a duration, not a boolean", param=param)
     if isinstance(value, timedelta):
-        total = value // _MICROSECOND
+        total_us = value // _MICROSECOND
     elif isinstance(value, int):
-        total = value * SECOND
+        total_us = value * SECOND
     elif isinstance(value, float):
         if not math.isfinite(value):
             raise InvalidInput(f"{param} is not a finite number", param=param)
         # Clamp first, because multiplying a huge float can overflow to infinity.
-        total = round(min(max(value, -1.0), 4e9) * SECOND) if value >= 0 else -1
+        total_us = round(min(max(value, -1.0), 4e9) * SECOND) if value >= 0 else -1
     elif isinstance(value, str):
-        total = _text_us(value, param)
+        total_us = _parse_duration_text(value, param)
     else:
         raise InvalidInput(f"{param} must be a duration, not {type(value).__name__}", param=param)
-    if total < 0:
+    if total_us < 0:
         raise InvalidInput(f"{param} must not be negative", param=param)
-    if total > TEN_YEARS:
+    if total_us > TEN_YEARS:
         raise InvalidInput(f"{param} is longer than ten years", param=param)
-    return Microseconds(total)
+    return Microseconds(total_us)
 
 
 def seconds(value: timedelta | float | str, param: str = "duration") -> float:
@@ -163,31 +163,31 @@ def seconds(value: timedelta | float | str, param: str = "duration") -> float:
     return duration_us(value, param) / 1e6
 
 
-def _text_us(text: str, param: str) -> int:
+def _parse_duration_text(text: str, param: str) -> int:
     trimmed = text.strip(" ")
     if re.match(r"-[0-9]", trimmed):
         return -1
-    if match := _BARE.fullmatch(trimmed):
-        return _amount(match[1], match[2], _UNITS["s"])
-    total = position = 0
-    last = -1
+    if match := _BARE_NUMBER.fullmatch(trimmed):
+        return _amount_us(match[1], match[2], _UNITS["s"])
+    total_us = position = 0
+    last_unit_index = -1
     while position < len(trimmed):
-        match = _PIECE.match(trimmed, position)
-        if match is None or _ORDER.index(match[3]) <= last:
-            last = len(_ORDER)
+        match = _DURATION_PART.match(trimmed, position)
+        if match is None or _UNIT_ORDER.index(match[3]) <= last_unit_index:
+            last_unit_index = len(_UNIT_ORDER)
             break
-        last = _ORDER.index(match[3])
-        total += _amount(match[1], match[2], _UNITS[match[3]])
+        last_unit_index = _UNIT_ORDER.index(match[3])
+        total_us += _amount_us(match[1], match[2], _UNITS[match[3]])
         position = match.end()
         if trimmed[position : position + 1] == " ":
             position += 1
-    if last in (-1, len(_ORDER)):
+    if last_unit_index in (-1, len(_UNIT_ORDER)):
         raise InvalidInput(f"{param} is not a duration", param=param, hint="for example 500ms, 15m or 1h30m")
-    return total
+    return total_us
 
 
-def _amount(whole: str, fraction: str | None, unit: int) -> int:
+def _amount_us(integer_part: str, fraction: str | None, unit_us: int) -> int:
     if fraction is None:
-        return int(whole) * unit
+        return int(integer_part) * unit_us
     scale: int = 10 ** len(fraction)
-    return (int(whole + fraction) * unit + scale // 2) // scale
+    return (int(integer_part + fraction) * unit_us + scale // 2) // scale

@@ -18,10 +18,10 @@ from redrive.ledger.queries.filters import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.queries.search import Page
 from redrive.ledger.records import Count, DeadLetterView, DeliveryView, ErrorGroup
 from redrive.ledger.statements import ledger_now
-from redrive.ledger.stats import in_doubt as doubts
+from redrive.ledger.stats import in_doubt as unknown_outcomes
 from redrive.ledger.stats import load
 from redrive.ledger.stats.load import WaitCondition
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
 _CHUNK_ROWS: Final = 5_000
@@ -30,15 +30,15 @@ _TIME_LIMIT_S: Final = 0.1
 _MAX_COUNT: Final = 10_000
 _EFFECT_BATCH: Final = 200
 """Batch size for checking whether deliveries may have taken effect. Batches are checked until the page is full."""
-_LIVE: Final = {
+_KINDS_BY_STATE: Final = {
     "due": (WaitCondition.DUE, WaitCondition.SOLO),
     "waiting": (WaitCondition.DUE, WaitCondition.SOLO, WaitCondition.LATER, WaitCondition.HELD, WaitCondition.DISABLED),
     "held": (WaitCondition.HELD, WaitCondition.DISABLED),
     "running": (WaitCondition.RUNNING, WaitCondition.LOST),
 }
-_IN_DOUBT: Final = DeliveryFilter(dispositions=(Disposition.WAITING,), ambiguous=True)
+_UNKNOWN_OUTCOME_FILTER: Final = DeliveryFilter(dispositions=(Disposition.WAITING,), ambiguous=True)
 """The filter that is served from the retry queues. Its matches are old and rare, so a newest-first scan is slow."""
-_ANYWHERE: Final[Mapping[str, Any]] = {"tenant": None, "destination": None, "handler": None, "held": None}
+_NO_SCOPE_FILTERS: Final[Mapping[str, Any]] = {"tenant": None, "destination": None, "handler": None, "held": None}
 T = TypeVar("T")
 
 
@@ -56,20 +56,22 @@ def _waiting_with_unknown_outcome(
     Reads the retry queues, so the cost does not depend on the backlog of new deliveries. Returns None if that search is
     incomplete and found nothing; the caller then falls back to a scan.
     """
-    chosen = doubts.flows(tx, tenant=filters.tenant, destination=filters.destination, handler=filters.handler)
-    if chosen is None:
+    flows = unknown_outcomes.flows(tx, tenant=filters.tenant, destination=filters.destination, handler=filters.handler)
+    if flows is None:
         return None
-    tried, more = doubts.tried(tx, chosen, None if filters.held is None else HoldReason.DESTINATION_DISABLED)
-    before, found = None if after is None else timeline.find(tx, after), list[int]()
-    tried = sorted((seq for seq in tried if before is None or seq < before), reverse=True)
-    for first in range(0, len(tried), _EFFECT_BATCH):
-        found += doubts.in_doubt(tx, tried[first : first + _EFFECT_BATCH])
-        if len(found) > limit:
+    attempted_seqs, has_more = unknown_outcomes.tried(
+        tx, flows, None if filters.held is None else HoldReason.DESTINATION_DISABLED
+    )
+    before_seq, matching_seqs = None if after is None else timeline.find(tx, after), list[int]()
+    attempted_seqs = sorted((seq for seq in attempted_seqs if before_seq is None or seq < before_seq), reverse=True)
+    for start in range(0, len(attempted_seqs), _EFFECT_BATCH):
+        matching_seqs += unknown_outcomes.in_doubt(tx, attempted_seqs[start : start + _EFFECT_BATCH])
+        if len(matching_seqs) > limit:
             break
-    if more and not found:
+    if has_more and not matching_seqs:
         return None
-    items = [timeline.show(tx, seq) for seq in found[:limit]]
-    return Page(items, items[-1].id if more or len(found) > limit else None)
+    items = [timeline.show(tx, seq) for seq in matching_seqs[:limit]]
+    return Page(items, items[-1].id if has_more or len(matching_seqs) > limit else None)
 
 
 class BoundedQueries:
@@ -81,17 +83,17 @@ class BoundedQueries:
     def __init__(self, ledger: Ledger, actor: str = "library") -> None:
         self._ledger = ledger
         self._actor = actor
-        self._in_parts = sees_all(actor)
+        self._allows_partial_pages = sees_all(actor)
         """Whether to return partial pages. They reveal total volume, so restricted actors always get full pages."""
 
     def deliveries(self, filters: DeliveryFilter, *, after: str | None, limit: int) -> Page[DeliveryView]:
         """List matching deliveries, newest first. Continue from ``Page.next``, even if the page is short."""
-        filters = self._in_scope(filters)
-        if not filters.held and replace(filters, **_ANYWHERE) == _IN_DOUBT:
-            found = self._ledger.read_sync(lambda tx: _waiting_with_unknown_outcome(tx, filters, after, limit))
-            if found is not None:
-                return found
-        if not self._in_parts:
+        filters = self._restrict_to_actor(filters)
+        if not filters.held and replace(filters, **_NO_SCOPE_FILTERS) == _UNKNOWN_OUTCOME_FILTER:
+            page = self._ledger.read_sync(lambda tx: _waiting_with_unknown_outcome(tx, filters, after, limit))
+            if page is not None:
+                return page
+        if not self._allows_partial_pages:
             return self._ledger.read_sync(lambda tx: search.search_deliveries(tx, filters, after, limit))
         return self._scan_in_chunks(
             lambda tx, at, rest: search.glance_deliveries(tx, filters, at, rest, _CHUNK_ROWS), after, limit
@@ -99,8 +101,8 @@ class BoundedQueries:
 
     def dead_letters(self, filters: DeadLetterFilter, *, after: str | None, limit: int) -> Page[DeadLetterView]:
         """List matching open dead letters, newest first. Continue from ``Page.next``, even if the page is short."""
-        filters = self._in_scope(filters)
-        if not self._in_parts:
+        filters = self._restrict_to_actor(filters)
+        if not self._allows_partial_pages:
             return self._ledger.read_sync(lambda tx: search.search_dead(tx, filters, after, limit))
         return self._scan_in_chunks(
             lambda tx, at, rest: search.glance_dead(tx, filters, at, rest, _CHUNK_ROWS), after, limit
@@ -108,12 +110,12 @@ class BoundedQueries:
 
     def count(self, filters: DeadLetterFilter) -> Count:
         """Count matching dead letters, up to 10,000."""
-        filters = self._in_scope(filters)
+        filters = self._restrict_to_actor(filters)
         return self._ledger.read_sync(lambda tx: search.glance_count(tx, filters, _MAX_COUNT))
 
     def errors(self, filters: DeadLetterFilter) -> tuple[list[ErrorGroup], bool]:
         """Group the newest matching dead letters by error. Also return whether older matches may exist."""
-        filters = self._in_scope(filters)
+        filters = self._restrict_to_actor(filters)
         groups = self._ledger.read_sync(lambda tx: error_groups(tx, filters, _MAX_COUNT))
         return groups, sum(group.count for group in groups) == _MAX_COUNT
 
@@ -122,15 +124,15 @@ class BoundedQueries:
 
         Returns 0 if the destination's URL changed after ``since``: the new receiver has not seen earlier requests.
         """
-        return self._ledger.read_sync(lambda tx: registry.recognised(tx, destination, since))
+        return self._ledger.read_sync(lambda tx: destinations.recognised(tx, destination, since))
 
     def oldest_ambiguous_at(self, destination: str) -> int:
         """Return when the oldest waiting delivery that may have taken effect was accepted, or 0 if none exists."""
 
         def query(tx: Tx) -> int:
-            waits, _ = doubts.tried(tx, doubts.flows(tx, destination=destination) or ())
-            found = doubts.in_doubt(tx, waits)
-            return timeline.show(tx, min(found)).first_queued_at if found else 0
+            waiting_seqs, _ = unknown_outcomes.tried(tx, unknown_outcomes.flows(tx, destination=destination) or ())
+            unknown_seqs = unknown_outcomes.in_doubt(tx, waiting_seqs)
+            return timeline.show(tx, min(unknown_seqs)).first_queued_at if unknown_seqs else 0
 
         return self._ledger.read_sync(query)
 
@@ -139,24 +141,25 @@ class BoundedQueries:
 
         def query(tx: Tx) -> dict[str, Count]:
             now = ledger_now(tx, estimate)
-            found = load.live(tx, now, tenant=tenant, destination=destination, handler=handler)
-            more = any(some.count.more for some in found.values())
+            groups = load.live(tx, now, tenant=tenant, destination=destination, handler=handler)
+            has_more = any(group.count.more for group in groups.values())
             counts = {
-                state: [found[one].count.count for one in kinds if one in found] for state, kinds in _LIVE.items()
+                state: [groups[kind].count.count for kind in kinds if kind in groups]
+                for state, kinds in _KINDS_BY_STATE.items()
             }
-            return {state: Count(sum(parts), more) for state, parts in counts.items()}
+            return {state: Count(sum(parts), has_more) for state, parts in counts.items()}
 
         estimate = self._ledger.estimate()
         return self._ledger.read_sync(query)
 
-    def _in_scope(self, filters: lookup.Filters) -> lookup.Filters:
+    def _restrict_to_actor(self, filters: lookup.Filters) -> lookup.Filters:
         return self._ledger.read_sync(lambda tx: lookup.search_filters(tx, self._actor, filters))
 
-    def _scan_in_chunks(self, part: _ChunkQuery[T], after: str | None, limit: int) -> Page[T]:
-        ends, items = time.monotonic() + _TIME_LIMIT_S, list[T]()
+    def _scan_in_chunks(self, chunk_query: _ChunkQuery[T], after: str | None, limit: int) -> Page[T]:
+        deadline, items = time.monotonic() + _TIME_LIMIT_S, list[T]()
         while True:
-            page = self._ledger.read_sync(partial(part, at=after, rest=limit - len(items)))
+            page = self._ledger.read_sync(partial(chunk_query, at=after, rest=limit - len(items)))
             items += page.items
             after = page.next
-            if after is None or len(items) == limit or time.monotonic() >= ends:
+            if after is None or len(items) == limit or time.monotonic() >= deadline:
                 return Page(items, after)

@@ -26,14 +26,14 @@ def ceiling(load: Load) -> str:
         return "capacity is zero (no running worker has the handler)"
     if load.per_second is None:
         return "capacity is not known yet (no recent attempts)"
-    most = f"capacity is {rate_text(load.per_second)}"
-    each = "" if load.attempt_us is None else f", {span(load.attempt_us)} per attempt"
+    capacity_text = f"capacity is {rate_text(load.per_second)}"
+    duration_text = "" if load.attempt_us is None else f", {span(load.attempt_us)} per attempt"
     if load.bound == Bottleneck.RATE:
-        return f"{most} ({'rate limit' if load.rate_of == load.whose else f'rate limit of {load.rate_of}'})"
+        return f"{capacity_text} ({'rate limit' if load.rate_of == load.whose else f'rate limit of {load.rate_of}'})"
     if load.bound == Bottleneck.CONCURRENCY:
-        whose = "" if load.concurrency_of == load.whose else f" for {load.concurrency_of}"
-        return f"{most} (max concurrency {load.concurrency}{whose}{each})"
-    return f"{most} ({load.slots:,} slots{each})"
+        scope_text = "" if load.concurrency_of == load.whose else f" for {load.concurrency_of}"
+        return f"{capacity_text} (max concurrency {load.concurrency}{scope_text}{duration_text})"
+    return f"{capacity_text} ({load.slots:,} slots{duration_text})"
 
 
 def drains(load: Load) -> str:
@@ -45,30 +45,32 @@ def drains(load: Load) -> str:
     if load.drain_us is None:
         return "the backlog never drains at this load"
     # If the count is a lower bound, so is the time. Times of 10 s or more are rounded down to whole seconds.
-    us = load.drain_us if load.drain_us < 10_000_000 else load.drain_us - load.drain_us % 1_000_000
-    return f"the backlog drains in {'at least' if load.waiting.more else 'about'} {span(us)}"
+    drain_us = load.drain_us if load.drain_us < 10_000_000 else load.drain_us - load.drain_us % 1_000_000
+    return f"the backlog drains in {'at least' if load.waiting.more else 'about'} {span(drain_us)}"
 
 
 def _suggested_rate(per_second: float) -> str:
     """Return a rate for ``redrive limit set`` that covers ``per_second`` plus headroom."""
-    wanted = per_second * _HEADROOM
+    target_rate = per_second * _HEADROOM
     for unit, seconds in (("s", 1), ("min", 60), ("h", 3600)):
-        if wanted * seconds >= 1:
-            return f"{math.ceil(wanted * seconds)}/{unit}"
+        if target_rate * seconds >= 1:
+            return f"{math.ceil(target_rate * seconds)}/{unit}"
     return "1/h"
 
 
 def remedies(load: Load) -> tuple[str, str, str]:
     """Return three remedies for overload: limit queue depth, add capacity, allow longer waits."""
-    places = math.ceil(load.offered_per_second * (load.attempt_us or 0) / 1e6 * _HEADROOM)
-    more = f"redrive worker --slots {max(1, places - load.slots)}"
+    slots_needed = math.ceil(load.offered_per_second * (load.attempt_us or 0) / 1e6 * _HEADROOM)
+    capacity_command = f"redrive worker --slots {max(1, slots_needed - load.slots)}"
     if load.bound == Bottleneck.RATE:
-        more = f"redrive limit set {load.permit_at} --rate {_suggested_rate(load.offered_per_second)}"
+        capacity_command = f"redrive limit set {load.permit_at} --rate {_suggested_rate(load.offered_per_second)}"
     elif load.bound == Bottleneck.CONCURRENCY:
-        more = f"redrive limit set {load.permit_at} --concurrency {max(places, (load.concurrency or 0) + 1)}"
+        capacity_command = (
+            f"redrive limit set {load.permit_at} --concurrency {max(slots_needed, (load.concurrency or 0) + 1)}"
+        )
     return (
         f"limit the queue depth (redrive limit set {load.admit_at} --max-waiting {max(1, load.waiting.count)})",
-        f"add capacity ({more})",
+        f"add capacity ({capacity_command})",
         "allow longer waits (increase max_age)",
     )
 
@@ -80,6 +82,8 @@ def helps(load: Load) -> str:
 
 def overload(load: Load) -> str:
     """Describe a sustained overload: arrival rate, capacity and backlog."""
-    each = "" if load.attempts_each == 1 else f" ({rate_text(load.arrivals_per_second)} x {load.attempts_each:.3g})"
-    offered = f"{rate_text(load.offered_per_second)} arrive for {load.whose}{each}"
-    return f"overloaded: {offered}, {ceiling(load)}; the backlog of {load.waiting} will not drain"
+    breakdown = (
+        "" if load.attempts_each == 1 else f" ({rate_text(load.arrivals_per_second)} x {load.attempts_each:.3g})"
+    )
+    arrivals_text = f"{rate_text(load.offered_per_second)} arrive for {load.whose}{breakdown}"
+    return f"overloaded: {arrivals_text}, {ceiling(load)}; the backlog of {load.waiting} will not drain"

@@ -68,60 +68,62 @@ class TimeBucket(Record):
 def ended(tx: Tx, destination: str, deliveries: int, since: int) -> list[FinishedAttempt]:
     """Return the attempts of a destination's newest and most recently replayed deliveries, ordered by end time."""
     rows = tx.rows(sql("overview_attempts"), (destination, deliveries, since))
-    return sorted(map(FinishedAttempt._make, rows), key=lambda one: one.at)
+    return sorted(map(FinishedAttempt._make, rows), key=lambda attempt: attempt.at)
 
 
 def answers(attempts: Sequence[FinishedAttempt]) -> ResponseSummary:
     """Summarize attempts, which must be ordered by end time."""
-    last = next((index for index in range(len(attempts) - 1, -1, -1) if attempts[index].outcome in SUCCESS), None)
-    failed = attempts if last is None else attempts[last + 1 :]
-    enough = len(failed) >= IN_A_ROW or (last is None and len(failed) > 1)
-    most = Counter((one.category, one.status) for one in failed).most_common(1)
-    category, status = most[0][0] if most else (None, None)
+    last_success = next(
+        (index for index in range(len(attempts) - 1, -1, -1) if attempts[index].outcome in SUCCESS), None
+    )
+    failures = attempts if last_success is None else attempts[last_success + 1 :]
+    is_failing = len(failures) >= IN_A_ROW or (last_success is None and len(failures) > 1)
+    top_failure = Counter((attempt.category, attempt.status) for attempt in failures).most_common(1)
+    category, status = top_failure[0][0] if top_failure else (None, None)
     return ResponseSummary(
         looked=len(attempts),
-        succeeded_at=None if last is None else attempts[last].at,
-        failing_since_at=failed[0].at if enough else None,
-        last_failure_at=failed[-1].at if failed else None,
+        succeeded_at=None if last_success is None else attempts[last_success].at,
+        failing_since_at=failures[0].at if is_failing else None,
+        last_failure_at=failures[-1].at if failures else None,
         category=category,
         status=status,
-        workers=len({one.worker for one in failed}),
-        most_us=_p95(sorted(one.duration_us for one in attempts)),
+        workers=len({attempt.worker for attempt in failures}),
+        most_us=_p95(sorted(attempt.duration_us for attempt in attempts)),
     )
 
 
 def drawn(attempts: Sequence[FinishedAttempt], now: int, failing_since_at: int | None, most_us: int) -> int:
     """Choose the shortest chart range, in microseconds, that covers the attempts or the start of the failures."""
-    first = attempts[0].at if attempts else now - most_us
+    start_at = attempts[0].at if attempts else now - most_us
     if failing_since_at is not None:
-        first = max(first, failing_since_at - (now - failing_since_at) // 2)
-    return min(next((one for one in _CHART_RANGES_US if one >= now - first), most_us), most_us)
+        start_at = max(start_at, failing_since_at - (now - failing_since_at) // 2)
+    return min(next((range_us for range_us in _CHART_RANGES_US if range_us >= now - start_at), most_us), most_us)
 
 
 def slices(attempts: Sequence[FinishedAttempt], since: int, until: int, count: int) -> tuple[TimeBucket, ...]:
     """Group attempts into ``count`` equal buckets between ``since`` and ``until``."""
-    width = max(1, -(-(until - since) // count))
-    parts: list[list[FinishedAttempt]] = [[] for _ in range(count)]
-    for one in attempts:
-        if since <= one.at:
-            parts[min((one.at - since) // width, count - 1)].append(one)
-    return tuple(_slice(since + index * width, part) for index, part in enumerate(parts))
+    width_us = max(1, -(-(until - since) // count))
+    buckets: list[list[FinishedAttempt]] = [[] for _ in range(count)]
+    for attempt in attempts:
+        if since <= attempt.at:
+            buckets[min((attempt.at - since) // width_us, count - 1)].append(attempt)
+    return tuple(_summarize_bucket(since + index * width_us, bucket) for index, bucket in enumerate(buckets))
 
 
-def _slice(at: int, part: Sequence[FinishedAttempt]) -> TimeBucket:
-    good = sum(one.outcome in SUCCESS for one in part)
-    unsure = sum(one.outcome == OutcomeKind.UNKNOWN for one in part)
-    took = sorted(one.duration_us for one in part)
+def _summarize_bucket(at: int, attempts: Sequence[FinishedAttempt]) -> TimeBucket:
+    success_count = sum(attempt.outcome in SUCCESS for attempt in attempts)
+    unknown_count = sum(attempt.outcome == OutcomeKind.UNKNOWN for attempt in attempts)
+    durations_us = sorted(attempt.duration_us for attempt in attempts)
     return TimeBucket(
         at=at,
-        succeeded=good,
-        failed=len(part) - good - unsure,
-        in_doubt=unsure,
-        median_us=took[len(took) // 2] if took else None,
-        most_us=_p95(took),
+        succeeded=success_count,
+        failed=len(attempts) - success_count - unknown_count,
+        in_doubt=unknown_count,
+        median_us=durations_us[len(durations_us) // 2] if durations_us else None,
+        most_us=_p95(durations_us),
     )
 
 
-def _p95(took: Sequence[int]) -> int | None:
+def _p95(durations_us: Sequence[int]) -> int | None:
     """Return the 95th percentile of sorted durations."""
-    return took[min(len(took) - 1, len(took) * 95 // 100)] if took else None
+    return durations_us[min(len(durations_us) - 1, len(durations_us) * 95 // 100)] if durations_us else None

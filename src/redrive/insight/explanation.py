@@ -35,7 +35,7 @@ _FAILURE_TEXT: Final[Mapping[str, str]] = {
     Category.REJECTED: "rejected the delivery permanently",
     Category.CONFIRM_FAILED: "could not confirm the outcome",
 }
-_WAITS: Final = {
+_WAIT_REASON_TEXT: Final = {
     "paused": "a pause is active",
     "blocked": "the receiver is rate limiting us",
     "breaker_open": "the circuit breaker is open",
@@ -52,9 +52,9 @@ _WAITS: Final = {
     "put_off": "it was deferred without using an attempt",
     "turn": "it is queued",
 }
-_OF_OTHERS: Final = ("in_line", "solo", "rate", "concurrency", "overload")
+_CROSS_TENANT_CODES: Final = ("in_line", "solo", "rate", "concurrency", "overload")
 """Reasons that reveal other tenants' activity."""
-_SHARED: Final = ("blocked", "breaker_open", "breaker_half_open")
+_SHARED_STATE_CODES: Final = ("blocked", "breaker_open", "breaker_half_open")
 """Reasons whose text describes responses and attempt counts, possibly of other tenants."""
 
 
@@ -102,11 +102,13 @@ class ExplanationInput:
     @property
     def last(self) -> AttemptView | None:
         """The last completed attempt since the enqueue or the latest replay."""
-        return next((one for one in reversed(self.attempts) if one.generation == self.view.generation), None)
+        return next(
+            (attempt for attempt in reversed(self.attempts) if attempt.generation == self.view.generation), None
+        )
 
     def latest(self, *kinds: str) -> TimelineEntry | None:
         """Return the newest timeline entry of one of these kinds."""
-        return next((one for one in reversed(self.entries) if one.kind in kinds), None)
+        return next((entry for entry in reversed(self.entries) if entry.kind in kinds), None)
 
     @property
     def target(self) -> str:
@@ -122,18 +124,23 @@ def load(tx: Tx, now: int, seq: int, *, sees_all: bool = True) -> ExplanationInp
     """
     view, reasons = of_delivery(tx, now, seq, ScopeFormatter(tx))
     if not sees_all:
-        reasons = [one for one in reasons if one.code not in _OF_OTHERS]
-        reasons = [replace(one, text="") if one.code in _SHARED else one for one in reasons]
-    found = [] if runs_user_code(view.handler) else tx.rows(sql("why_destination"), (view.destination,))
-    names = {view.destination: found[0][1]} if found else {}
+        reasons = [cause for cause in reasons if cause.code not in _CROSS_TENANT_CODES]
+        reasons = [replace(cause, text="") if cause.code in _SHARED_STATE_CODES else cause for cause in reasons]
+    destination_rows = [] if runs_user_code(view.handler) else tx.rows(sql("why_destination"), (view.destination,))
+    names = {view.destination: destination_rows[0][1]} if destination_rows else {}
     entries = timeline.timeline(tx, seq, counted=sees_all)
     return ExplanationInput(view, timeline.attempts(tx, seq), entries, names, now, reasons=reasons)
 
 
 def describe(known: ExplanationInput) -> Explanation:
     """Explain a delivery's state."""
-    by_state = {"waiting": _waiting, "leased": _leased, "dead": _dead, "cancelled": _cancelled}
-    return by_state.get(known.view.disposition, _delivered)(known)
+    by_state = {
+        "waiting": _explain_waiting,
+        "leased": _explain_leased,
+        "dead": _explain_dead,
+        "cancelled": _explain_cancelled,
+    }
+    return by_state.get(known.view.disposition, _explain_delivered)(known)
 
 
 def said(category: str | None, status: int | None = None) -> str:
@@ -165,72 +172,77 @@ def request_count(view: DeliveryView) -> str:
     return f" ({plural(view.attempt + view.throttled, 'request')}, {view.throttled:,} throttled)"
 
 
-def _at(us: int, now: int) -> str:
+def _format_time(us: int, now: int) -> str:
     return f"at {utc(us)} ({ago(us, now)})"
 
 
-def _last(known: ExplanationInput) -> str:
+def _last_attempt_text(details: ExplanationInput) -> str:
     """Return ``, last http_503 from orders at ...``, or an empty string if no attempt has finished."""
-    last = known.last
-    if last is None:
+    last_attempt = details.last
+    if last_attempt is None:
         return ""
-    source = f"from {known.target} {_at(last.ended_at, known.now)}"
-    return f"{request_count(known.view)}, last {reason(last)} {source}{timeline.quoted_text(last)}"
+    source = f"from {details.target} {_format_time(last_attempt.ended_at, details.now)}"
+    return f"{request_count(details.view)}, last {reason(last_attempt)} {source}{timeline.quoted_text(last_attempt)}"
 
 
 def _attempts_used(view: DeliveryView) -> str:
-    run = f" in generation {view.generation}" if view.generation else ""
-    return f"{view.attempt} of {plural(view.max_attempts, 'attempt')}{run}"
+    generation_text = f" in generation {view.generation}" if view.generation else ""
+    return f"{view.attempt} of {plural(view.max_attempts, 'attempt')}{generation_text}"
 
 
-def _effect(known: ExplanationInput) -> str:
+def _describe_effect(details: ExplanationInput) -> str:
     """Describe whether a delivery may have taken effect, and what to check before repeating it."""
-    webhook = not runs_user_code(known.view.handler)
-    if known.view.effect == EffectVerdict.APPLIED:
-        return f"{_confirmation(known, webhook)}: do not {'send' if webhook else 'run'} it again"
-    if known.latest(IMPORTED):
+    is_webhook = not runs_user_code(details.view.handler)
+    if details.view.effect == EffectVerdict.APPLIED:
+        return f"{_describe_confirmation(details, is_webhook)}: do not {'send' if is_webhook else 'run'} it again"
+    if details.latest(IMPORTED):
         return "the queue's consumer may have processed it: check that first"
-    unsure = effect_of(known.attempts, known.entries).open
-    if unsure:
-        numbers = ", ".join(f"{generation}.{number}" if generation else str(number) for generation, number in unsure)
-        which = f"attempt{'' if len(unsure) == 1 else 's'} {numbers} may have taken effect"
-        if known.view.ambiguity == Ambiguity.IDEMPOTENT:
+    unknown_attempts = effect_of(details.attempts, details.entries).open
+    if unknown_attempts:
+        numbers = ", ".join(
+            f"{generation}.{number}" if generation else str(number) for generation, number in unknown_attempts
+        )
+        summary = f"attempt{'' if len(unknown_attempts) == 1 else 's'} {numbers} may have taken effect"
+        if details.view.ambiguity == Ambiguity.IDEMPOTENT:
             return f"safe to run again: {AMBIGUITY_TEXT[Ambiguity.IDEMPOTENT]}"
-        why = "" if known.view.ambiguity is None else f" ({AMBIGUITY_TEXT[known.view.ambiguity]})"
-        if webhook:
-            return f"{which}: check with the receiver, or rely on its deduplication by webhook-id{why}"
-        return f"{which}: check what handler {known.view.handler} did, or rely on its deduplication by delivery ID{why}"
-    if known.view.disposition == "leased":
+        note = "" if details.view.ambiguity is None else f" ({AMBIGUITY_TEXT[details.view.ambiguity]})"
+        if is_webhook:
+            return f"{summary}: check with the receiver, or rely on its deduplication by webhook-id{note}"
+        return f"{summary}: check what handler {details.view.handler} did, or rely on its deduplication by delivery ID{note}"
+    if details.view.disposition == "leased":
         return "the running attempt may take effect"
-    if webhook or not known.attempts:
+    if is_webhook or not details.attempts:
         return "no attempt can have taken effect"
-    return f"no attempt can have taken effect, according to handler {known.view.handler}"
+    return f"no attempt can have taken effect, according to handler {details.view.handler}"
 
 
-def _confirmation(known: ExplanationInput, webhook: bool) -> str:
+def _describe_confirmation(details: ExplanationInput, is_webhook: bool) -> str:
     """Name who confirmed that a delivery took effect: an operator, the receiver or the handler."""
-    entry = known.latest("evidence_delivered", "evidence_no_op") or known.latest(CONFIRMED)
+    entry = details.latest("evidence_delivered", "evidence_no_op") or details.latest(CONFIRMED)
     if entry is not None and entry.kind == CONFIRMED:
-        return f"operator {entry.facts['actor']} confirmed {_at(entry.at, known.now)} that it took effect"
-    source = "the receiver confirmed it" if webhook else f"handler {known.view.handler} reported success"
-    return source if entry is None else f"{source} late, {_at(entry.at, known.now)}"
+        return f"operator {entry.facts['actor']} confirmed {_format_time(entry.at, details.now)} that it took effect"
+    source = "the receiver confirmed it" if is_webhook else f"handler {details.view.handler} reported success"
+    return source if entry is None else f"{source} late, {_format_time(entry.at, details.now)}"
 
 
-def _waiting(known: ExplanationInput) -> Explanation:
-    view, last = known.view, known.last
-    main = known.reasons[0] if known.reasons else StateReason("turn", "")
-    label = "held" if view.hold else "paused" if any(one.code == "paused" for one in known.reasons) else "waiting"
-    progress = "postponed without using an attempt" if last else "not attempted yet"
-    state = f"{label}: {f'{_attempts_used(view)} failed' if view.attempt else progress}{_last(known)}"
-    if view.available_at <= known.now and main.code not in ("in_line", "solo"):  # those reasons include the time
-        state += f", due since {utc(view.available_at)} ({ago(view.available_at, known.now)})"
-    steps = [one.text for one in known.reasons if one.text] or ["it will be sent automatically"]
-    summary = f"Waiting because {_WAITS.get(main.code, main.code.replace('_', ' '))}"
-    if main.code in ("retry", "not_due"):
-        following, due = f"Attempt {view.attempt + 1} of {view.max_attempts}", utc(view.available_at)
-        summary = f"{following} is scheduled for {due}"
-        if last is not None:
-            summary = f"{following} starts at {due}, because {known.target} {said(last.category, last.status)}"
+def _explain_waiting(details: ExplanationInput) -> Explanation:
+    view, last_attempt = details.view, details.last
+    main_reason = details.reasons[0] if details.reasons else StateReason("turn", "")
+    label = "held" if view.hold else "paused" if any(cause.code == "paused" for cause in details.reasons) else "waiting"
+    progress = "postponed without using an attempt" if last_attempt else "not attempted yet"
+    state = f"{label}: {f'{_attempts_used(view)} failed' if view.attempt else progress}{_last_attempt_text(details)}"
+    if view.available_at <= details.now and main_reason.code not in (
+        "in_line",
+        "solo",
+    ):  # those reasons include the time
+        state += f", due since {utc(view.available_at)} ({ago(view.available_at, details.now)})"
+    steps = [cause.text for cause in details.reasons if cause.text] or ["it will be sent automatically"]
+    summary = f"Waiting because {_WAIT_REASON_TEXT.get(main_reason.code, main_reason.code.replace('_', ' '))}"
+    if main_reason.code in ("retry", "not_due"):
+        next_attempt, due_time = f"Attempt {view.attempt + 1} of {view.max_attempts}", utc(view.available_at)
+        summary = f"{next_attempt} is scheduled for {due_time}"
+        if last_attempt is not None:
+            summary = f"{next_attempt} starts at {due_time}, because {details.target} {said(last_attempt.category, last_attempt.status)}"
         steps.append(
             f"it becomes a dead letter if it runs out of attempts or is not delivered by {utc(view.deadline_at)}"
         )
@@ -238,75 +250,106 @@ def _waiting(known: ExplanationInput) -> Explanation:
     if view.hold == "operator":
         steps.append("release the hold to send it")
         command = f"redrive delivery release {view.id}"
-    return Explanation(main.code, main.since_at, summary, state, "; ".join(steps), _effect(known), command)
+    return Explanation(
+        main_reason.code, main_reason.since_at, summary, state, "; ".join(steps), _describe_effect(details), command
+    )
 
 
-def _leased(known: ExplanationInput) -> Explanation:
-    view, since = known.view, known.view.started_at or known.now
-    main = known.reasons[0] if known.reasons else StateReason("running", "the worker will record the outcome")
+def _explain_leased(details: ExplanationInput) -> Explanation:
+    view, since = details.view, details.view.started_at or details.now
+    main_reason = (
+        details.reasons[0] if details.reasons else StateReason("running", "the worker will record the outcome")
+    )
     summary = f"Attempt {view.attempt} of {view.max_attempts} has been running since {utc(since)}"
-    return Explanation(main.code, since, summary, f"running: {_attempts_used(view)}", main.text, _effect(known))
+    return Explanation(
+        main_reason.code,
+        since,
+        summary,
+        f"running: {_attempts_used(view)}",
+        main_reason.text,
+        _describe_effect(details),
+    )
 
 
-def _dead(known: ExplanationInput) -> Explanation:
-    view, last, letter = known.view, known.last, known.latest("dead_letter")
-    facts, since = (letter.facts, letter.at) if letter else ({}, known.now)
+def _explain_dead(details: ExplanationInput) -> Explanation:
+    view, last_attempt, dead_letter = details.view, details.last, details.latest("dead_letter")
+    facts, since = (dead_letter.facts, dead_letter.at) if dead_letter else ({}, details.now)
     cause = facts.get("cause", "dead")
-    state = f"dead: {cause} after {_attempts_used(view)}{_last(known)}"
-    if cause == IMPORTED and (imported := known.latest(IMPORTED)):
-        state = f"dead: {imported.text}"
+    state = f"dead: {cause} after {_attempts_used(view)}{_last_attempt_text(details)}"
+    if cause == IMPORTED and (import_entry := details.latest(IMPORTED)):
+        state = f"dead: {import_entry.text}"
     elif cause == "age_exhausted":
-        state += f"; it reached max_age {_at(view.deadline_at, known.now)}"
-    elif last is None and facts.get("category"):
+        state += f"; it reached max_age {_format_time(view.deadline_at, details.now)}"
+    elif last_attempt is None and facts.get("category"):
         state += f", {facts['category']}"
     if facts.get("destination_disabled"):
-        state += f"; a 410 Gone response disabled destination {known.target}"
+        state += f"; a 410 Gone response disabled destination {details.target}"
     if view.effect == EffectVerdict.APPLIED:
-        why = f"although {known.target} processed it" if view.destination else "although it took effect"
-    elif last is not None and last.error and view.ambiguity != Ambiguity.NO_RESPONSE:
-        why = f"because handler {view.handler} raised {last.error}"
+        cause_text = f"although {details.target} processed it" if view.destination else "although it took effect"
+    elif last_attempt is not None and last_attempt.error and view.ambiguity != Ambiguity.NO_RESPONSE:
+        cause_text = f"because handler {view.handler} raised {last_attempt.error}"
     elif view.ambiguous and view.ambiguity != Ambiguity.ERROR_RESPONSE:
-        why = f"but {known.target} may have processed it" if view.destination else "but it may have taken effect"
+        cause_text = (
+            f"but {details.target} may have processed it" if view.destination else "but it may have taken effect"
+        )
     else:
-        why = f"because {known.target} {said(last.category, last.status)}" if last else "because it reached its max age"
-    step, command = _dead_step(known, discarded=facts.get("state") == "discarded")
-    return Explanation("dead", since, f"Dead-lettered at {utc(since)}, {why}", state, step, _effect(known), command)
+        cause_text = (
+            f"because {details.target} {said(last_attempt.category, last_attempt.status)}"
+            if last_attempt
+            else "because it reached its max age"
+        )
+    next_step, command = _dead_letter_next_step(details, discarded=facts.get("state") == "discarded")
+    return Explanation(
+        "dead",
+        since,
+        f"Dead-lettered at {utc(since)}, {cause_text}",
+        state,
+        next_step,
+        _describe_effect(details),
+        command,
+    )
 
 
-def _dead_step(known: ExplanationInput, *, discarded: bool) -> tuple[str, str | None]:
+def _dead_letter_next_step(details: ExplanationInput, *, discarded: bool) -> tuple[str, str | None]:
     """Return a dead letter's next step and the command for it."""
-    view, latest = known.view, known.entries[-1]
-    if discarded and (closed := known.latest(CONFIRMED, "discarded", "corrected")):
-        return f"it cannot be replayed: {closed.text}", None
+    view, last_entry = details.view, details.entries[-1]
+    if discarded and (closing_entry := details.latest(CONFIRMED, "discarded", "corrected")):
+        return f"it cannot be replayed: {closing_entry.text}", None
     if view.effect == EffectVerdict.APPLIED:
         return "close the dead letter", f"redrive dead discard {view.id} --resolved applied"
-    if latest.kind == "withdrawn":  # The replay that withdrew it may still be resumed.
-        return f"not attempted again ({latest.facts['reason']}); check the replay", f"redrive why {view.id}"
-    settled = " --doubts-settled" if known.latest(IMPORTED) else ""
-    first = "check the outcome" if settled else "fix the cause"
-    return f"no automatic retries remain; {first}, then replay it", f"redrive replay {view.id}{settled}"
+    if last_entry.kind == "withdrawn":  # The replay that withdrew it may still be resumed.
+        return f"not attempted again ({last_entry.facts['reason']}); check the replay", f"redrive why {view.id}"
+    settled_flag = " --doubts-settled" if details.latest(IMPORTED) else ""
+    first_step = "check the outcome" if settled_flag else "fix the cause"
+    return f"no automatic retries remain; {first_step}, then replay it", f"redrive replay {view.id}{settled_flag}"
 
 
-def _delivered(known: ExplanationInput) -> Explanation:
-    view = known.view
-    last = next((one for one in reversed(known.attempts) if one.outcome in ("delivered", "no_op")), None)
-    since = known.entries[-1].at if last is None else last.ended_at
-    word, title = "delivered", "Delivered"
+def _explain_delivered(details: ExplanationInput) -> Explanation:
+    view = details.view
+    last_success = next(
+        (record for record in reversed(details.attempts) if record.outcome in ("delivered", "no_op")), None
+    )
+    since = details.entries[-1].at if last_success is None else last_success.ended_at
+    state_label, title = "delivered", "Delivered"
     if view.disposition == "no_op":
-        word, title = "no_op: there was nothing to do", "Finished with nothing to do"
-    source = f"{reason(last)} from" if last is not None and last.status is not None else "by"
+        state_label, title = "no_op: there was nothing to do", "Finished with nothing to do"
+    source = f"{reason(last_success)} from" if last_success is not None and last_success.status is not None else "by"
     attempt = f"attempt {view.attempt} of {view.max_attempts}"
-    state = f"{word} at {attempt}, {source} {known.target} {_at(since, known.now)}"
+    state = f"{state_label} at {attempt}, {source} {details.target} {_format_time(since, details.now)}"
     summary = f"{title} at {utc(since)}, on {attempt}"
-    return Explanation(view.disposition, since, summary, state, "no action needed", _effect(known))
+    return Explanation(view.disposition, since, summary, state, "no action needed", _describe_effect(details))
 
 
-def _cancelled(known: ExplanationInput) -> Explanation:
+def _explain_cancelled(details: ExplanationInput) -> Explanation:
     state, since = "cancelled", None
-    if end := known.latest("cancelled", "cancel_requested"):
-        actor, why, since = end.facts.get("actor"), end.facts.get("reason"), end.at
-        state += (f" by {actor}" if actor else "") + f" {_at(since, known.now)}" + (f": {why}" if why else "")
-    state += f", after {_attempts_used(known.view)}"
+    if entry := details.latest("cancelled", "cancel_requested"):
+        actor, cancel_reason, since = entry.facts.get("actor"), entry.facts.get("reason"), entry.at
+        state += (
+            (f" by {actor}" if actor else "")
+            + f" {_format_time(since, details.now)}"
+            + (f": {cancel_reason}" if cancel_reason else "")
+        )
+    state += f", after {_attempts_used(details.view)}"
     return Explanation(
-        "cancelled", since, "Cancelled", state, "a cancelled delivery cannot be replayed", _effect(known)
+        "cancelled", since, "Cancelled", state, "a cancelled delivery cannot be replayed", _describe_effect(details)
     )

@@ -50,16 +50,18 @@ def exposition(
     queues: Callable[[], Sequence[QueueGauges]] = tuple,
 ) -> str:
     """Render all metrics. Blocks for a few ledger queries, whose cost does not grow with the ledger."""
-    begun = time.perf_counter()
-    found, totals = ledger.read_sync(lambda tx: (gauges.read(tx, ledger.estimate()), counters.totals(tx)))
+    started_at = time.perf_counter()
+    snapshot, totals = ledger.read_sync(lambda tx: (gauges.read(tx, ledger.estimate()), counters.totals(tx)))
     page = _ExpositionBuilder()
-    _live(page, found)
-    _stopped(page, found)
-    _releases(page, found)
-    _counted(page, found, totals)
-    _sweeps(page, backlogs())
-    _queues(page, queues())
-    page.gauge("redrive_scrape_duration_seconds", "Time taken to collect these metrics", time.perf_counter() - begun)
+    _add_delivery_metrics(page, snapshot)
+    _add_pause_metrics(page, snapshot)
+    _add_replay_metrics(page, snapshot)
+    _add_counters(page, snapshot, totals)
+    _add_sweep_metrics(page, backlogs())
+    _add_queue_metrics(page, queues())
+    page.gauge(
+        "redrive_scrape_duration_seconds", "Time taken to collect these metrics", time.perf_counter() - started_at
+    )
     return page.text()
 
 
@@ -73,95 +75,99 @@ class _ExpositionBuilder:
         return "\n".join([*self._lines, ""])
 
     def gauge(self, name: str, about: str, value: float | Samples) -> None:
-        self._family(name, "gauge", about, value)
+        self._add_family(name, "gauge", about, value)
 
     def counter(self, name: str, about: str, value: float | Samples) -> None:
-        self._family(name, "counter", about, value)
+        self._add_family(name, "counter", about, value)
 
     def histogram(
         self, name: str, about: str, bounds_s: Sequence[float], series: Iterable[tuple[Labels, Mapping[str, int]]]
     ) -> None:
         """Add a histogram. ``series`` has non-cumulative bucket counts, and the sum in microseconds at ``SUM``."""
-        self._head(name, "histogram", about)
+        self._add_header(name, "histogram", about)
         for labels, counts in series:
             total = 0
             for bucket in bucket_names(bounds_s):
                 total += counts.get(bucket, 0)
-                self._sample(f"{name}_bucket", {**labels, "le": bucket}, total)
-            self._sample(f"{name}_sum", labels, counts.get(SUM, 0) / 1e6)
-            self._sample(f"{name}_count", labels, total)
+                self._add_sample(f"{name}_bucket", {**labels, "le": bucket}, total)
+            self._add_sample(f"{name}_sum", labels, counts.get(SUM, 0) / 1e6)
+            self._add_sample(f"{name}_count", labels, total)
 
-    def _family(self, name: str, kind: str, about: str, value: float | Samples) -> None:
-        self._head(name, kind, about)
+    def _add_family(self, name: str, kind: str, help_text: str, value: float | Samples) -> None:
+        self._add_header(name, kind, help_text)
         for labels, sample in [(_NO_LABELS, value)] if isinstance(value, int | float) else value:
-            self._sample(name, labels, sample)
+            self._add_sample(name, labels, sample)
 
-    def _head(self, name: str, kind: str, about: str) -> None:
-        self._lines += [f"# HELP {name} {about}", f"# TYPE {name} {kind}"]
+    def _add_header(self, name: str, kind: str, help_text: str) -> None:
+        self._lines += [f"# HELP {name} {help_text}", f"# TYPE {name} {kind}"]
 
-    def _sample(self, name: str, labels: Labels, value: float) -> None:
-        inside = ",".join(f'{label}="{text.translate(_ESCAPES)}"' for label, text in labels.items())
-        self._lines.append(f"{name}{{{inside}}} {value!r}" if inside else f"{name} {value!r}")
+    def _add_sample(self, name: str, labels: Labels, value: float) -> None:
+        label_text = ",".join(f'{label}="{text.translate(_ESCAPES)}"' for label, text in labels.items())
+        self._lines.append(f"{name}{{{label_text}}} {value!r}" if label_text else f"{name} {value!r}")
 
 
-def _live(page: _ExpositionBuilder, found: Gauges) -> None:
-    due = found.due
-    build = {"version": __version__, "environment": found.environment, "schema": str(found.schema_version)}
+def _add_delivery_metrics(page: _ExpositionBuilder, snapshot: Gauges) -> None:
+    due = snapshot.due
+    build = {"version": __version__, "environment": snapshot.environment, "schema": str(snapshot.schema_version)}
     page.gauge("redrive_build_info", "Exporter version, ledger environment and schema version", [(build, 1)])
-    waiting = max(0, found.live - due.leased)
-    dispositions = {"waiting": waiting, "leased": due.leased, "dead": found.dead_letters}
+    waiting = max(0, snapshot.live - due.leased)
+    dispositions = {"waiting": waiting, "leased": due.leased, "dead": snapshot.dead_letters}
     page.gauge(
         "redrive_deliveries",
         "Number of waiting, running (leased) and dead deliveries",
         [({"disposition": name}, count) for name, count in dispositions.items()],
     )
-    reasons = {"due": due.due.count, "kept_back": due.kept_back.count, "held": found.held}
+    reasons = {"due": due.due.count, "kept_back": due.kept_back.count, "held": snapshot.held}
     page.gauge(
         "redrive_deliveries_waiting",
         "Waiting deliveries that are due, blocked (kept_back) or held; excludes those scheduled for later",
         [({"reason": name}, count) for name, count in reasons.items()],
     )
     page.gauge("redrive_deliveries_startable", "Due deliveries that limits allow to start now", due.startable.count)
-    oldest = (due.oldest_due_us or 0) / 1e6
-    page.gauge("redrive_oldest_due_age_seconds", "Wait time of the oldest due delivery that is not blocked", oldest)
+    oldest_due_s = (due.oldest_due_us or 0) / 1e6
     page.gauge(
-        "redrive_oldest_dead_letter_age_seconds", "Age of the oldest open dead letter", found.oldest_dead_us / 1e6
+        "redrive_oldest_due_age_seconds", "Wait time of the oldest due delivery that is not blocked", oldest_due_s
     )
-    page.gauge("redrive_workers", "Number of running workers", len(found.workers))
-    page.gauge("redrive_worker_slots", "Total concurrent attempts that running workers can make", sum(found.workers))
+    page.gauge(
+        "redrive_oldest_dead_letter_age_seconds", "Age of the oldest open dead letter", snapshot.oldest_dead_us / 1e6
+    )
+    page.gauge("redrive_workers", "Number of running workers", len(snapshot.workers))
+    page.gauge("redrive_worker_slots", "Total concurrent attempts that running workers can make", sum(snapshot.workers))
     page.gauge(
         "redrive_stuck_attempts",
         "Attempts whose handler is still running after its timeout",
-        [({"handler": handler}, count) for handler, count in found.stuck_handlers],
+        [({"handler": handler}, count) for handler, count in snapshot.stuck_handlers],
     )
-    if found.jain is not None:
-        about = "Jain's fairness index of weighted attempts per tenant in the last 1 to 2 minutes; 1 is perfectly fair"
-        page.gauge("redrive_tenant_fairness_jain", about, found.jain)
+    if snapshot.jain is not None:
+        help_text = (
+            "Jain's fairness index of weighted attempts per tenant in the last 1 to 2 minutes; 1 is perfectly fair"
+        )
+        page.gauge("redrive_tenant_fairness_jain", help_text, snapshot.jain)
     page.gauge(
         "redrive_scheduler_last_tick_timestamp_seconds",
         "Time up to which all schedules have been processed",
-        found.scheduled_until / 1e6,
+        snapshot.scheduled_until / 1e6,
     )
 
 
-def _stopped(page: _ExpositionBuilder, found: Gauges) -> None:
+def _add_pause_metrics(page: _ExpositionBuilder, snapshot: Gauges) -> None:
     page.gauge(
         "redrive_destination_paused",
         "Destinations that an operator paused, or that are disabled",
-        [(stopped._asdict(), 1) for stopped in sorted(set(found.stopped))],
+        [(stopped._asdict(), 1) for stopped in sorted(set(snapshot.stopped))],
     )
     page.gauge(
         "redrive_pauses",
         "Active pauses by scope",
-        [({"over": k}, n) for k, n in found.pauses.items()],
+        [({"over": scope}, count) for scope, count in snapshot.pauses.items()],
     )
 
 
-def _releases(page: _ExpositionBuilder, found: Gauges) -> None:
+def _add_replay_metrics(page: _ExpositionBuilder, snapshot: Gauges) -> None:
     items = Counter({"to_go": 0, "under_way": 0, "delivered": 0, "failed": 0, "skipped": 0})
     states = Counter({"releasing": 0, "halted": 0})
-    for release in found.releases:
-        progress = release.progress
+    for replay in snapshot.releases:
+        progress = replay.progress
         items.update(
             to_go=progress.to_go,
             under_way=progress.under_way,
@@ -169,20 +175,20 @@ def _releases(page: _ExpositionBuilder, found: Gauges) -> None:
             failed=progress.failed,
             skipped=progress.skipped,
         )
-        if release.state in states:
-            states[release.state] += 1
+        if replay.state in states:
+            states[replay.state] += 1
     page.gauge(
         "redrive_releases", "Running (releasing) and halted replays", [({"state": k}, n) for k, n in states.items()]
     )
     page.gauge(
         "redrive_release_items", "Deliveries in active replays by state", [({"state": k}, n) for k, n in items.items()]
     )
-    rate = sum(release.per_second for release in found.releases if release.state is ReplayState.RELEASING)
+    rate = sum(replay.per_second for replay in snapshot.releases if replay.state is ReplayState.RELEASING)
     page.gauge("redrive_release_rate_limit", "Combined rate limit of running replays, in deliveries per second", rate)
 
 
-def _sweeps(page: _ExpositionBuilder, backlogs: Mapping[str, SweepBacklog | None]) -> None:
-    known = [({"policy": policy}, backlog) for policy, backlog in backlogs.items() if backlog is not None]
+def _add_sweep_metrics(page: _ExpositionBuilder, backlogs: Mapping[str, SweepBacklog | None]) -> None:
+    measured_backlogs = [({"policy": policy}, backlog) for policy, backlog in backlogs.items() if backlog is not None]
     page.gauge(
         "redrive_sweep_metrics_up",
         "Whether the policy's rows could be counted",
@@ -191,75 +197,83 @@ def _sweeps(page: _ExpositionBuilder, backlogs: Mapping[str, SweepBacklog | None
     page.gauge(
         "redrive_sweep_overdue_rows",
         "Expired rows that are not under a legal hold",
-        [(labels, backlog.overdue) for labels, backlog in known],
+        [(labels, backlog.overdue) for labels, backlog in measured_backlogs],
     )
     page.gauge(
         "redrive_sweep_last_complete_timestamp_seconds",
         "When the policy's last complete sweep ended, or 0 if there is none",
-        [(labels, (backlog.completed_at or 0) / 1e6) for labels, backlog in known],
+        [(labels, (backlog.completed_at or 0) / 1e6) for labels, backlog in measured_backlogs],
     )
 
 
-def _queues(page: _ExpositionBuilder, queues: Sequence[QueueGauges]) -> None:
+def _add_queue_metrics(page: _ExpositionBuilder, queues: Sequence[QueueGauges]) -> None:
     if not queues:
         return
     page.gauge(
         "redrive_queue_up",
         "Whether the broker responded and has the queue and its dead-letter queue",
-        [({"queue": one.name}, int(one.is_up)) for one in queues],
+        [({"queue": queue.name}, int(queue.is_up)) for queue in queues],
     )
     page.gauge(
         "redrive_queue_messages",
         "Messages waiting in the broker",
-        [({"queue": one.name}, one.messages) for one in queues if one.messages is not None],
+        [({"queue": queue.name}, queue.messages) for queue in queues if queue.messages is not None],
     )
     page.gauge(
         "redrive_queue_dead_messages",
         "Messages in the broker's dead-letter queue",
-        [({"queue": one.name}, one.dead_messages) for one in queues if one.dead_messages is not None],
+        [({"queue": queue.name}, queue.dead_messages) for queue in queues if queue.dead_messages is not None],
     )
     page.gauge(
         "redrive_queue_backpressure",
         "Whether consuming has stopped because the handler is paused or has reached max_backlog",
-        [({"queue": one.name}, int(one.state in ("paused", "backlog"))) for one in queues if one.is_up],
+        [({"queue": queue.name}, int(queue.state in ("paused", "backlog"))) for queue in queues if queue.is_up],
     )
 
 
-def _counted(page: _ExpositionBuilder, found: Gauges, totals: Iterable[CounterRow]) -> None:
-    counted: dict[str, list[CounterRow]] = {what: [] for what in WorkerCounter}
+def _add_counters(page: _ExpositionBuilder, snapshot: Gauges, totals: Iterable[CounterRow]) -> None:
+    totals_by_kind: dict[str, list[CounterRow]] = {kind: [] for kind in WorkerCounter}
     for total in totals:
-        counted.setdefault(total.counted, []).append(total)
+        totals_by_kind.setdefault(total.counted, []).append(total)
     page.counter(
         "redrive_enqueue_decisions_total",
         "Enqueued and published deliveries by admission decision",
-        [({"decision": name}, count) for name, count in found.decisions.items()],
+        [({"decision": name}, count) for name, count in snapshot.decisions.items()],
     )
     page.counter(
         "redrive_attempts_total",
         "Finished attempts by outcome",
         [
-            ({**_labels(one), **dict(zip(("outcome", "category"), one.detail.split(), strict=True))}, one.total)
-            for one in counted[WorkerCounter.ATTEMPTS]
+            ({**_labels(row), **dict(zip(("outcome", "category"), row.detail.split(), strict=True))}, row.total)
+            for row in totals_by_kind[WorkerCounter.ATTEMPTS]
         ],
     )
     page.counter(
         "redrive_receiver_duplicates_total",
         "Attempts that the receiver reported as duplicates",
-        [(_labels(one), one.total) for one in counted[WorkerCounter.RECEIVER_DUPLICATES]],
+        [(_labels(row), row.total) for row in totals_by_kind[WorkerCounter.RECEIVER_DUPLICATES]],
     )
     page.counter(
-        "redrive_dead_letters_total", "Dead letters created, including those since replayed or discarded", found.deaths
+        "redrive_dead_letters_total",
+        "Dead letters created, including those since replayed or discarded",
+        snapshot.deaths,
     )
-    expired = sum(one.total for one in counted[WorkerCounter.LEASES_EXPIRED])
+    expired = sum(row.total for row in totals_by_kind[WorkerCounter.LEASES_EXPIRED])
     page.counter("redrive_leases_expired_total", "Attempts whose worker was lost", expired)
     page.histogram(
-        "redrive_attempt_duration_seconds", "Duration of attempts", ATTEMPT_S, _series(counted[WorkerCounter.DURATION])
+        "redrive_attempt_duration_seconds",
+        "Duration of attempts",
+        ATTEMPT_S,
+        _histogram_series(totals_by_kind[WorkerCounter.DURATION]),
     )
     page.histogram(
         "redrive_delivery_completion_seconds",
         "Time from when a delivery was due or replayed until it succeeded",
         COMPLETION_S,
-        [({"handler": labels["handler"]}, counts) for labels, counts in _series(counted[WorkerCounter.COMPLETION])],
+        [
+            ({"handler": labels["handler"]}, counts)
+            for labels, counts in _histogram_series(totals_by_kind[WorkerCounter.COMPLETION])
+        ],
     )
 
 
@@ -267,10 +281,10 @@ def _labels(total: CounterRow) -> dict[str, str]:
     return {"handler": total.handler, "tenant": total.tenant, "destination": total.destination}
 
 
-def _series(totals: Iterable[CounterRow]) -> list[tuple[Labels, Mapping[str, int]]]:
+def _histogram_series(totals: Iterable[CounterRow]) -> list[tuple[Labels, Mapping[str, int]]]:
     """Group histogram buckets by handler, tenant and destination."""
-    found: dict[tuple[str, ...], dict[str, int]] = {}
-    for one in totals:
-        found.setdefault(tuple(_labels(one).values()), {})[one.detail] = one.total
+    buckets: dict[tuple[str, ...], dict[str, int]] = {}
+    for total in totals:
+        buckets.setdefault(tuple(_labels(total).values()), {})[total.detail] = total.total
     names = ("handler", "tenant", "destination")
-    return [(dict(zip(names, whose, strict=True)), counts) for whose, counts in found.items()]
+    return [(dict(zip(names, label_values, strict=True)), counts) for label_values, counts in buckets.items()]

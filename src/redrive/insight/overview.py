@@ -14,7 +14,7 @@ from redrive.domain.gates import Breaker, GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.ports import LIVE_US
 from redrive.domain.release import ReplayState
-from redrive.insight import destination_health as answered
+from redrive.insight import destination_health
 from redrive.insight.destination_health import ResponseSummary, TimeBucket
 from redrive.insight.situation import DestinationSummary, HealthLevel, OverallStatus, SystemSummary
 from redrive.insight.stuck import LONG_US, stuck, unserved
@@ -28,7 +28,7 @@ from redrive.ledger.records import NONE, Count, DeadLetterCount, PauseView
 from redrive.ledger.statements import ledger_now, sql, steady
 from redrive.ledger.stats import fleet, load
 from redrive.ledger.stats.load import WaitCondition
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tables import redrives
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
@@ -41,7 +41,7 @@ _HISTORY: Final = 3_000
 """Number of deliveries sampled for a history chart."""
 _MAX_ASSESSED: Final = 100
 """Maximum number of destinations assessed. Those with the most dead and waiting deliveries come first."""
-_RECHECKED: Final = 2
+_MAX_RECHECKED: Final = 2
 """Number of worst destinations that are reassessed with the larger history sample."""
 _MAX_INSPECTED: Final = 5_000
 """Above this many dead letters, unknown outcomes are not counted, because each dead letter must be inspected."""
@@ -71,9 +71,9 @@ class Overview:
         estimate = self._ledger.estimate()
 
         def query(tx: Tx) -> tuple[DestinationSummary, ...]:
-            look = _Snapshot(tx, ledger_now(tx, estimate), tenant, _ALL_TIME, only)
-            wanted = look.known if only is None else [only]
-            return tuple(look.standings(wanted))
+            snapshot = _Snapshot(tx, ledger_now(tx, estimate), tenant, _ALL_TIME, only)
+            destination_ids = snapshot.known if only is None else [only]
+            return tuple(snapshot.standings(destination_ids))
 
         return self._ledger.read_sync(query)
 
@@ -94,9 +94,9 @@ class Overview:
         def query(tx: Tx) -> tuple[ResponseSummary, tuple[TimeBucket, ...]]:
             now = ledger_now(tx, estimate)
             steady(tx)
-            attempts = answered.ended(tx, destination, _HISTORY, now - window_us)
-            drawn = answered.drawn(attempts, now, failing_since_at, window_us)
-            return answered.answers(attempts), answered.slices(attempts, now - drawn, now, count)
+            attempts = destination_health.ended(tx, destination, _HISTORY, now - window_us)
+            range_us = destination_health.drawn(attempts, now, failing_since_at, window_us)
+            return destination_health.answers(attempts), destination_health.slices(attempts, now - range_us, now, count)
 
         return self._ledger.read_sync(query)
 
@@ -114,8 +114,8 @@ class Overview:
         def query(tx: Tx) -> tuple[int, list[tuple[int, bool]]]:
             steady(tx)
             rows = tx.rows(sql("overview_went_out"), (redrive, reached, _HISTORY))
-            found = sorted((at, state == "failed") for at, state in rows)
-            return found[0][0] if len(found) == _HISTORY else 0, found
+            attempts = sorted((at, state == "failed") for at, state in rows)
+            return attempts[0][0] if len(attempts) == _HISTORY else 0, attempts
 
         return self._ledger.read_sync(query)
 
@@ -123,83 +123,92 @@ class Overview:
 class _Snapshot:
     def __init__(self, tx: Tx, now: int, tenant: str | None, since: int, only: str | None = None) -> None:
         self.tx, self.now, self.tenant, self.since = tx, now, tenant, since
-        self.rows = {row.destination_id: row for row in registry.listed(tx, tenant)}
+        self.rows = {row.destination_id: row for row in destinations_table.listed(tx, tenant)}
         self.gates = {view.name: view for view in gates.every(tx, now) if view.kind == GateKind.DESTINATION.label}
         self.pauses = pauses.in_force(tx, now)
-        whose = self.rows[only].tenant if only in self.rows else tenant
-        self.live, self.more = self._count_all() if whose is None else self._count_tenant(whose)
+        owner_tenant = self.rows[only].tenant if only in self.rows else tenant
+        self.live, self.more = self._count_all() if owner_tenant is None else self._count_tenant(owner_tenant)
         steady(tx)
         self.dead: dict[str, dict[str, int]] = {}
         self.newest: dict[str, int] = {}
         self.chosen = DeadLetterFilter(tenant=tenant, destination=only, since=since or None)
-        for one in search.count_dead(tx, self.chosen):
-            by_category = self.dead.setdefault(one.destination, {})
-            by_category[one.category] = by_category.get(one.category, 0) + one.count
-            self.newest[one.destination] = max(self.newest.get(one.destination, 0), one.newest_at)
+        for group in search.count_dead(tx, self.chosen):
+            by_category = self.dead.setdefault(group.destination, {})
+            by_category[group.category] = by_category.get(group.category, 0) + group.count
+            self.newest[group.destination] = max(self.newest.get(group.destination, 0), group.newest_at)
 
     def _count_all(self) -> tuple[dict[str, tuple[int, int]], bool]:
         """Count waiting and running deliveries per destination, and report whether the counts were truncated."""
         steady(self.tx)
-        found = {one: (waits, runs) for one, waits, runs in self.tx.rows(sql("overview_live"), (load.LOOKED + 1,))}
-        return found, sum(map(sum, found.values())) > load.LOOKED
+        counts = {
+            destination: (waiting, running)
+            for destination, waiting, running in self.tx.rows(sql("overview_live"), (load.LOOKED + 1,))
+        }
+        return counts, sum(map(sum, counts.values())) > load.LOOKED
 
     def _count_tenant(self, tenant: str) -> tuple[dict[str, tuple[int, int]], bool]:
         """Count one tenant's waiting and running deliveries per destination, and report whether truncated."""
-        found: dict[str, tuple[int, int]] = {}
-        more = False
-        for one, live in load.live_by_destination(self.tx, self.now, tenant).items():
-            runs = sum(live[what].count.count for what in (WaitCondition.RUNNING, WaitCondition.LOST) if what in live)
-            found[one] = (sum(some.count.count for some in live.values()) - runs, runs)
-            more |= any(some.count.more for some in live.values())
-        return found, more
+        counts: dict[str, tuple[int, int]] = {}
+        is_truncated = False
+        for destination, groups in load.live_by_destination(self.tx, self.now, tenant).items():
+            running = sum(
+                groups[kind].count.count for kind in (WaitCondition.RUNNING, WaitCondition.LOST) if kind in groups
+            )
+            counts[destination] = (sum(group.count.count for group in groups.values()) - running, running)
+            is_truncated |= any(group.count.more for group in groups.values())
+        return counts, is_truncated
 
     @property
     def known(self) -> set[str]:
         """Destinations that are registered or have dead or unfinished deliveries."""
-        return {one for one, row in self.rows.items() if not row.removed} | self.dead.keys() | self.live.keys()
+        return {dst_id for dst_id, row in self.rows.items() if not row.removed} | self.dead.keys() | self.live.keys()
 
     def situation(self) -> SystemSummary:
-        known = self.standings(self.known)
-        shown = [one for one in known if one.does or one.total]
-        lately = [one.answers.succeeded_at for one in known if one.answers and one.answers.succeeded_at]
-        working = self.tx.rows(sql("figures_fleet"), (self.now - LIVE_US, load.WORKERS))
-        seen = [row[6] for row in self.tx.rows(sql("workers_seen"), (self.now - LIVE_US, load.WORKERS))]
-        everything = next((pause for pause in self.pauses if pause.kind == GateKind.ALL.label), None)
+        all_health = self.standings(self.known)
+        problems = [health for health in all_health if health.does or health.total]
+        success_times = [
+            health.answers.succeeded_at for health in all_health if health.answers and health.answers.succeeded_at
+        ]
+        live_workers = self.tx.rows(sql("figures_fleet"), (self.now - LIVE_US, load.WORKERS))
+        heartbeat_times = [row[6] for row in self.tx.rows(sql("workers_seen"), (self.now - LIVE_US, load.WORKERS))]
+        global_pause = next((pause for pause in self.pauses if pause.kind == GateKind.ALL.label), None)
         overall = fleet.due(self.tx, self.now) if self.tenant is None else None
-        due, kept_back, oldest, running, accepted, unserved = self._work(overall)
+        due, has_blocked, oldest_due_us, running, has_deliveries, unserved = self._summarize_work(overall)
         # Finding a stuck delivery scans unfinished deliveries again, so do it only if one can exist.
-        long = due.count > 0 and (kept_back or (oldest or 0) >= LONG_US)
-        found = SystemSummary(
+        may_be_stuck = due.count > 0 and (has_blocked or (oldest_due_us or 0) >= LONG_US)
+        situation = SystemSummary(
             now_at=self.now,
             since_at=self.since,
             cause=OverallStatus.FINE,
             due=due,
-            oldest_due_us=oldest,
+            oldest_due_us=oldest_due_us,
             startable=None if overall is None else overall.startable,
             running=running,
-            workers=len(working),
-            slots=sum(slots for _, slots in working),
-            seen_at=min(seen, default=None),
-            pause=everything,
+            workers=len(live_workers),
+            slots=sum(slots for _, slots in live_workers),
+            seen_at=min(heartbeat_times, default=None),
+            pause=global_pause,
             unserved=unserved,
-            standings=tuple(shown),
-            others=len(self.known - {one.destination for one in shown} - {""}),
+            standings=tuple(problems),
+            others=len(self.known - {health.destination for health in problems} - {""}),
             pauses=tuple(pause for pause in self.pauses if self._is_relevant(pause)),
-            stuck=stuck(self.tx, self.now, self.tenant) if long else None,
+            stuck=stuck(self.tx, self.now, self.tenant) if may_be_stuck else None,
             accepted_at=self._accepted_at(),
-            delivered_at=max(lately, default=None),
-            unreleased=not working and self._replay_running(),
+            delivered_at=max(success_times, default=None),
+            unreleased=not live_workers and self._replay_running(),
             dead_before=NONE
             if self.dead
             else search.glance_count(self.tx, replace(self.chosen, since=None), _MAX_COUNT),
         )
-        return replace(found, cause=_cause(found, accepted=accepted))
+        return replace(situation, cause=_main_cause(situation, has_deliveries=has_deliveries))
 
     def _replay_running(self) -> bool:
         """Return whether a replay is running. With a tenant, only replays limited to that tenant count."""
-        going = [one for one, state in self.tx.rows(sql("redrive_live")) if state == ReplayState.RELEASING]
-        whose = (set(redrives.found(self.tx, one).shown.get("tenants", ())) for one in going)
-        return any(self.tenant is None or tenants == {self.tenant} for tenants in whose)
+        running_replays = [
+            number for number, state in self.tx.rows(sql("redrive_live")) if state == ReplayState.RELEASING
+        ]
+        tenant_sets = (set(redrives.found(self.tx, number).shown.get("tenants", ())) for number in running_replays)
+        return any(self.tenant is None or tenants == {self.tenant} for tenants in tenant_sets)
 
     def _accepted_at(self) -> int | None:
         if self.tenant is None:
@@ -212,88 +221,115 @@ class _Snapshot:
         """Return whether a non-global pause affects the work being viewed."""
         if pause.kind == GateKind.ALL.label:
             return False
-        own = pause.name in self.rows if pause.kind == GateKind.DESTINATION.label else False
-        return self.tenant is None or own or (pause.kind, pause.name) == (GateKind.TENANT.label, self.tenant)
+        is_own_destination = pause.name in self.rows if pause.kind == GateKind.DESTINATION.label else False
+        return (
+            self.tenant is None
+            or is_own_destination
+            or (pause.kind, pause.name) == (GateKind.TENANT.label, self.tenant)
+        )
 
-    def _work(self, overall: fleet.DueView | None) -> tuple[Count, bool, int | None, Count, bool, tuple[str, ...]]:
+    def _summarize_work(
+        self, overall: fleet.DueView | None
+    ) -> tuple[Count, bool, int | None, Count, bool, tuple[str, ...]]:
         """Summarize unfinished work from ``overall``, or the tenant's work if that is None.
 
         Returns the due count, whether any due delivery is blocked, the longest wait, the running count, whether
         anything was ever accepted, and the handlers without a worker.
         """
         if overall is not None:
-            every = Count(overall.due.count + overall.kept_back.count, overall.due.more or overall.kept_back.more)
-            accepted = self.tx.rows(sql("figures_span"))[0][0] is not None
+            total_due = Count(overall.due.count + overall.kept_back.count, overall.due.more or overall.kept_back.more)
+            has_deliveries = self.tx.rows(sql("figures_span"))[0][0] is not None
             return (
-                every,
+                total_due,
                 overall.kept_back.count > 0,
                 overall.oldest_due_us,
                 Count(overall.leased),
-                accepted,
+                has_deliveries,
                 unserved(self.tx, self.now),
             )
-        found = load.live(self.tx, self.now, tenant=self.tenant)
-        due = [found[what] for what in (WaitCondition.DUE, WaitCondition.SOLO) if what in found]
-        running = found[WaitCondition.RUNNING].count if WaitCondition.RUNNING in found else NONE
-        count = Count(sum(some.count.count for some in due), any(some.count.more for some in due))
-        oldest = min((some.at for some in due), default=None)
-        accepted = bool(self.tx.rows(sql("why_known"), (self.tenant,))[0][1])
-        return count, False, None if oldest is None else self.now - oldest, running, accepted, ()
+        groups = load.live(self.tx, self.now, tenant=self.tenant)
+        due_groups = [groups[kind] for kind in (WaitCondition.DUE, WaitCondition.SOLO) if kind in groups]
+        running = groups[WaitCondition.RUNNING].count if WaitCondition.RUNNING in groups else NONE
+        count = Count(sum(group.count.count for group in due_groups), any(group.count.more for group in due_groups))
+        oldest_at = min((group.at for group in due_groups), default=None)
+        has_deliveries = bool(self.tx.rows(sql("why_known"), (self.tenant,))[0][1])
+        return count, False, None if oldest_at is None else self.now - oldest_at, running, has_deliveries, ()
 
-    def standings(self, wanted: Iterable[str]) -> list[DestinationSummary]:
+    def standings(self, destination_ids: Iterable[str]) -> list[DestinationSummary]:
         """Return the health of the given destinations, worst first."""
-        order = sorted(
-            wanted, key=lambda one: (-sum(self.dead.get(one, {}).values()), -self.live.get(one, (0,))[0], one)
+        ordered_ids = sorted(
+            destination_ids,
+            key=lambda dst_id: (-sum(self.dead.get(dst_id, {}).values()), -self.live.get(dst_id, (0,))[0], dst_id),
         )
-        found = [self._standing(one, judged=index < _MAX_ASSESSED) for index, one in enumerate(order)]
-        if sum(sum(one.values()) for one in self.dead.values()) <= _MAX_INSPECTED:
-            doubted = _by_destination(search.count_dead(self.tx, replace(self.chosen, ambiguous=True)))
-            applied = _by_destination(search.count_dead(self.tx, self.chosen, applied=True))
-            found = [replace(one, in_doubt=doubted[one.destination], applied=applied[one.destination]) for one in found]
-            if doubted:
-                answered = replace(self.chosen, handler=WEBHOOK, ambiguous=True, response_lost=False)
-                errors = _by_destination(search.count_dead(self.tx, answered))
-                found = [replace(one, error_responses=errors[one.destination]) for one in found]
+        results = [
+            self._assess_destination(dst_id, assess=index < _MAX_ASSESSED) for index, dst_id in enumerate(ordered_ids)
+        ]
+        if sum(sum(counts.values()) for counts in self.dead.values()) <= _MAX_INSPECTED:
+            unknown_counts = _sum_by_destination(search.count_dead(self.tx, replace(self.chosen, ambiguous=True)))
+            applied_counts = _sum_by_destination(search.count_dead(self.tx, self.chosen, applied=True))
+            results = [
+                replace(health, in_doubt=unknown_counts[health.destination], applied=applied_counts[health.destination])
+                for health in results
+            ]
+            if unknown_counts:
+                error_filter = replace(self.chosen, handler=WEBHOOK, ambiguous=True, response_lost=False)
+                error_counts = _sum_by_destination(search.count_dead(self.tx, error_filter))
+                results = [replace(health, error_responses=error_counts[health.destination]) for health in results]
         # A longer history can show that one of the worst has recovered, which moves another up.
         rechecked: set[str] = set()
         while True:
             # Rank failing destinations by affected deliveries, whether or not the circuit breaker has opened yet.
-            found.sort(key=lambda one: (-min(one.does, HealthLevel.BREAKER), -one.total - one.waits, one.name))
-            worst = {one.destination for one in found[:_RECHECKED]} - rechecked
-            if not worst:
-                return found
-            found = [self._recheck(one) if one.destination in worst else one for one in found]
-            rechecked |= worst
+            results.sort(
+                key=lambda health: (-min(health.does, HealthLevel.BREAKER), -health.total - health.waits, health.name)
+            )
+            worst_ids = {health.destination for health in results[:_MAX_RECHECKED]} - rechecked
+            if not worst_ids:
+                return results
+            results = [self._recheck(health) if health.destination in worst_ids else health for health in results]
+            rechecked |= worst_ids
 
-    def _recheck(self, one: DestinationSummary) -> DestinationSummary:
+    def _recheck(self, health: DestinationSummary) -> DestinationSummary:
         """Reassess a failing destination with a larger sample, which includes the first failure and older retries."""
-        if one.does < HealthLevel.BREAKER or one.answers is None:
-            return one
-        again = self._standing(one.destination, judged=True, deliveries=_HISTORY)
-        return replace(again, in_doubt=one.in_doubt, applied=one.applied, error_responses=one.error_responses)
+        if health.does < HealthLevel.BREAKER or health.answers is None:
+            return health
+        reassessed = self._assess_destination(health.destination, assess=True, deliveries=_HISTORY)
+        return replace(
+            reassessed, in_doubt=health.in_doubt, applied=health.applied, error_responses=health.error_responses
+        )
 
-    def _standing(self, destination: str, *, judged: bool, deliveries: int = _SAMPLE) -> DestinationSummary:
+    def _assess_destination(self, destination: str, *, assess: bool, deliveries: int = _SAMPLE) -> DestinationSummary:
         row, gate = self.rows.get(destination), self.gates.get(destination)
         # Tenants can share an unregistered destination, so its attempts are hidden from a single tenant.
-        asked = judged and (self.tenant is None or row is not None)
-        waits, running = self.live.get(destination, (0, 0))
-        seen = answered.answers(answered.ended(self.tx, destination, deliveries, 0)) if asked else None
-        if seen is not None and waits and deliveries < _BACKLOG_SAMPLE and seen.looked < answered.IN_A_ROW:
+        should_sample = assess and (self.tenant is None or row is not None)
+        waiting, running = self.live.get(destination, (0, 0))
+        responses = (
+            destination_health.answers(destination_health.ended(self.tx, destination, deliveries, 0))
+            if should_sample
+            else None
+        )
+        if (
+            responses is not None
+            and waiting
+            and deliveries < _BACKLOG_SAMPLE
+            and responses.looked < destination_health.IN_A_ROW
+        ):
             # The newest deliveries have not been attempted yet, so sample older ones too.
-            seen = answered.answers(answered.ended(self.tx, destination, _BACKLOG_SAMPLE, 0))
-        tested_at = None if row is None or seen is None else self._recovered_at(destination, seen)
-        does, since, until, why = self._health(destination, row, gate, seen, works=tested_at is not None)
+            responses = destination_health.answers(destination_health.ended(self.tx, destination, _BACKLOG_SAMPLE, 0))
+        tested_at = None if row is None or responses is None else self._recovered_at(destination, responses)
+        status, since, until, reason = self._health(
+            destination, row, gate, responses, has_recovered=tested_at is not None
+        )
         return DestinationSummary(
             destination=destination,
             name=row.name if row is not None else destination,
             tenant=None if row is None else row.tenant,
-            does=does,
+            does=status,
             since_at=since,
             until_at=until,
-            why=why,
+            why=reason,
             changed_at=None if row is None else row.updated_at,
-            answers=seen,
-            waits=waits,
+            answers=responses,
+            waits=waiting,
             running=running,
             more=self.more,
             dead=self.dead.get(destination, {}),
@@ -301,28 +337,28 @@ class _Snapshot:
             tested_at=tested_at,
         )
 
-    def _recovered_at(self, destination: str, seen: ResponseSummary) -> int | None:
+    def _recovered_at(self, destination: str, responses: ResponseSummary) -> int | None:
         """Return the time of the last test, if it succeeded after the last failure and configuration change."""
-        if seen.failing_since_at is None or seen.last_failure_at is None:
+        if responses.failing_since_at is None or responses.last_failure_at is None:
             return None
-        tested = registry.last_test(self.tx, destination, seen.last_failure_at)
-        if tested is None or not tested.works:
+        last_test = destinations_table.last_test(self.tx, destination, responses.last_failure_at)
+        if last_test is None or not last_test.works:
             return None
-        changed = self.tx.rows(sql("audit_newest"), (destination, "destination.change", tested.at))
-        return None if changed else tested.at
+        later_changes = self.tx.rows(sql("audit_newest"), (destination, "destination.change", last_test.at))
+        return None if later_changes else last_test.at
 
     def _health(
         self,
         destination: str,
         row: DestinationRow | None,
         gate: GateView | None,
-        seen: ResponseSummary | None,
+        responses: ResponseSummary | None,
         *,
-        works: bool,
+        has_recovered: bool,
     ) -> tuple[HealthLevel, int | None, int | None, str | None]:
         """Return a destination's health state, its start and end times, and its reason.
 
-        ``works`` means that a test succeeded. Earlier failures are then ignored, as is an open circuit breaker, which
+        ``has_recovered`` means that a test succeeded. Earlier failures are then ignored, as is an open circuit breaker, which
         the next delivery will close.
         """
         if self.tenant is not None and row is None:  # possibly shared with other tenants, so hide its health
@@ -332,36 +368,36 @@ class _Snapshot:
         for pause in self.pauses:
             if gate_of(pause) == (GateKind.DESTINATION, destination):
                 return HealthLevel.PAUSED, pause.paused_at, pause.until_at, f"{pause.actor}: {pause.reason}"
-        if not works and gate is not None and gate.breaker != Breaker.CLOSED.label:
+        if not has_recovered and gate is not None and gate.breaker != Breaker.CLOSED.label:
             return HealthLevel.BREAKER, gate.breaker_since_at, gate.breaker_until_at, None
-        if not works and seen is not None and seen.failing_since_at is not None:
-            return HealthLevel.FAILS, seen.failing_since_at, None, None
+        if not has_recovered and responses is not None and responses.failing_since_at is not None:
+            return HealthLevel.FAILS, responses.failing_since_at, None, None
         if gate is not None and gate.blocked_until_at is not None:
             return HealthLevel.BLOCKED, gate.blocked_at, gate.blocked_until_at, gate.blocked_why
         return HealthLevel.WORKS, None, None, None
 
 
-def _by_destination(counts: Iterable[DeadLetterCount]) -> Counter[str]:
-    found = Counter[str]()
-    for one in counts:
-        found[one.destination] += one.count
-    return found
+def _sum_by_destination(counts: Iterable[DeadLetterCount]) -> Counter[str]:
+    totals = Counter[str]()
+    for group in counts:
+        totals[group.destination] += group.count
+    return totals
 
 
-def _cause(found: SystemSummary, *, accepted: bool) -> OverallStatus:
-    if not accepted:
+def _main_cause(situation: SystemSummary, *, has_deliveries: bool) -> OverallStatus:
+    if not has_deliveries:
         return OverallStatus.EMPTY
-    if not found.workers and (found.due.count or found.unreleased):
+    if not situation.workers and (situation.due.count or situation.unreleased):
         return OverallStatus.NO_WORKER
-    if found.pause is not None:
+    if situation.pause is not None:
         return OverallStatus.PAUSED
-    if found.unserved and found.workers:
+    if situation.unserved and situation.workers:
         return OverallStatus.UNSERVED
-    worst = found.worst
+    worst = situation.worst
     if worst is not None and worst.does >= HealthLevel.BREAKER:
         return OverallStatus.FAILING
     if worst is not None and worst.does and (worst.waits or (worst.does >= HealthLevel.PAUSED and worst.total)):
         return OverallStatus.KEPT_BACK
-    if found.stuck is not None or found.pauses:
+    if situation.stuck is not None or situation.pauses:
         return OverallStatus.WAITS
-    return OverallStatus.DYING if found.dead else OverallStatus.FINE
+    return OverallStatus.DYING if situation.dead else OverallStatus.FINE

@@ -150,4 +150,4 @@ class SystemSummary(Record):
     @property
     def dead(self) -> int:
         """Number of dead letters in the time window."""
-        return sum(one.total for one in self.standings)
+        return sum(health.total for health in self.standings)

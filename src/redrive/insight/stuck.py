@@ -29,10 +29,10 @@ class StuckDelivery(Record):
 
 def stuck(tx: Tx, now: int, tenant: str | None = None) -> StuckDelivery | None:
     """Return the oldest due delivery if it is stuck. In a large backlog, only those expiring first are scanned."""
-    found = load.live(tx, now, tenant=tenant)
+    groups = load.live(tx, now, tenant=tenant)
     oldest = min(
-        (found[what] for what in (WaitCondition.DUE, WaitCondition.SOLO) if what in found),
-        key=lambda one: one.at,
+        (groups[kind] for kind in (WaitCondition.DUE, WaitCondition.SOLO) if kind in groups),
+        key=lambda group: group.at,
         default=None,
     )
     if oldest is None or now - oldest.at < LONG_US:
@@ -43,6 +43,8 @@ def stuck(tx: Tx, now: int, tenant: str | None = None) -> StuckDelivery | None:
 
 def unserved(tx: Tx, now: int) -> tuple[str, ...]:
     """Return the handlers that have waiting deliveries but no running worker."""
-    served = {route for worker in fleet.workers(tx, now) if not worker.stale for route in worker.routes}
-    waiting = [tx.rows(sql("route_name"), row)[0] for row in tx.rows(sql("routes_waiting"), (load.ROUTES,))]
-    return tuple(dict.fromkeys(handler for handler, version in waiting if (handler, version) not in served))
+    served_routes = {route for worker in fleet.workers(tx, now) if not worker.stale for route in worker.routes}
+    waiting_routes = [tx.rows(sql("route_name"), row)[0] for row in tx.rows(sql("routes_waiting"), (load.ROUTES,))]
+    return tuple(
+        dict.fromkeys(handler for handler, version in waiting_routes if (handler, version) not in served_routes)
+    )

@@ -30,11 +30,10 @@ from redrive.ledger.limits.gate_names import ScopeFormatter, near
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Count, Record
 from redrive.ledger.statements import ledger_now, sql
-from redrive.ledger.stats import fairness as figured
-from redrive.ledger.stats import load
+from redrive.ledger.stats import fairness, load
 from redrive.ledger.stats.fairness import FleetStatistics
 from redrive.ledger.stats.load import LOOKED, WINDOW_US, Live, Load, LoadMeter, WaitCondition
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
 MAX_WINDOW_US: Final = 6 * 3_600_000_000
@@ -51,11 +50,11 @@ _EXPLAIN_ORDER: Final = (
 """Order of preference for choosing the delivery to explain."""
 _ALWAYS_REPORTED: Final = ("paused", "blocked", "breaker_open", "breaker_half_open")
 """Limit scope reasons that are reported even if nothing is due."""
-_PROGRESSING: Final = ("in_line", "rate", "concurrency", "solo")
+_PROGRESSING_CODES: Final = ("in_line", "rate", "concurrency", "solo")
 """Reasons that still allow progress. Drain time is estimated only for these."""
-_CLOSED: Final = ("blocked", "breaker_open", "breaker_half_open")
+_BLOCKED_CODES: Final = ("blocked", "breaker_open", "breaker_half_open")
 """Reasons that :meth:`Insight.describe_blocks` reports."""
-_STATES: Final = ("in_line", "solo", "rate", "concurrency", "not_due", "held")
+_STATE_CODES: Final = ("in_line", "solo", "rate", "concurrency", "not_due", "held")
 """Reasons whose text can follow the word "is"."""
 _LABELS: Final = {
     WaitCondition.DUE: "due",
@@ -140,25 +139,25 @@ class Insight:
             InvalidInput: The name is ambiguous, or the arguments conflict.
         """
         estimate = self._ledger.estimate()
-        named = {"destination": destination, "tenant": tenant, "handler": handler, "credential": credential}
-        for param, value in {"target": target, **named}.items():
+        scope_args = {"destination": destination, "tenant": tenant, "handler": handler, "credential": credential}
+        for param, value in {"target": target, **scope_args}.items():
             if value is not None:
                 check_label(value, param)
 
         def query(tx: Tx) -> StatusExplanation:
             now = ledger_now(tx, estimate)
-            raw = parse(target) if target is not None and not (destination or handler or credential) else None
-            if target is not None and raw is not None:
+            raw_id = parse(target) if target is not None and not (destination or handler or credential) else None
+            if target is not None and raw_id is not None:
                 seq = lookup.delivery(tx, actor, target)
                 if tenant is not None:
                     lookup.deliveries(tx, actor, [target], tenant)
-                return _delivery(tx, now, seq)
+                return _explain_delivery(tx, now, seq)
             if handler is None and credential is None:
-                return _group(tx, now, _resolve(tx, actor, target, destination, tenant))
+                return _explain_scope(tx, now, _resolve_target(tx, actor, target, destination, tenant))
             kind = GateKind.HANDLER if credential is None else GateKind.CREDENTIAL
-            if [target, *named.values()].count(None) != len(named):
+            if [target, *scope_args.values()].count(None) != len(scope_args):
                 raise InvalidInput(f"--{kind.label} cannot be combined with another target", param=kind.label)
-            return _group(tx, now, _known(tx, now, Gate(kind, handler or credential or "")))
+            return _explain_scope(tx, now, _require_known_scope(tx, now, Gate(kind, handler or credential or "")))
 
         return self._ledger.read_sync(query)
 
@@ -179,8 +178,8 @@ class Insight:
 
         def query(tx: Tx) -> Explanation:
             seq = lookup.delivery(tx, actor, delivery_id)
-            known = explanation.load(tx, ledger_now(tx, estimate), seq, sees_all=sees_all(actor))
-            return explanation.describe(known)
+            details = explanation.load(tx, ledger_now(tx, estimate), seq, sees_all=sees_all(actor))
+            return explanation.describe(details)
 
         return self._ledger.read_sync(query)
 
@@ -190,10 +189,11 @@ class Insight:
 
         def query(tx: Tx) -> list[str]:
             names = ScopeFormatter(tx)
-            told = [
-                [reason.text for reason in of_gate(tx, now, view, names) if reason.code in _CLOSED] for view in found
+            reason_texts = [
+                [reason.text for reason in of_gate(tx, now, view, names) if reason.code in _BLOCKED_CODES]
+                for view in found
             ]
-            return ["; also: ".join(texts) for texts in told]
+            return ["; also: ".join(texts) for texts in reason_texts]
 
         return self._ledger.read_sync(query) if found else []
 
@@ -201,9 +201,9 @@ class Insight:
     def failing_destinations(self, *, actor: str = "library") -> list[FailingDestination]:
         """List failing destinations with waiting deliveries or dead letters from the last day, worst first."""
         return [
-            FailingDestination(one.destination, one.name, one.since_at)
-            for one in Overview(self._ledger).situation(DAY, tenant=lookup.only_tenant(actor)).standings
-            if is_incident(one.destination, one.does, one.waits + one.total)
+            FailingDestination(health.destination, health.name, health.since_at)
+            for health in Overview(self._ledger).situation(DAY, tenant=lookup.only_tenant(actor)).standings
+            if is_incident(health.destination, health.does, health.waits + health.total)
         ]
 
     @operation(Role.VIEWER, "view statistics", endpoint=get("/figures", "show_figures"))
@@ -222,69 +222,69 @@ class Insight:
                 "window must be 1 minute to 6 hours", param="window", hint="statistics are kept for 6 hours"
             )
         estimate = self._ledger.estimate()
-        return self._ledger.read_sync(lambda tx: figured.figures(tx, ledger_now(tx, estimate), window_us))
+        return self._ledger.read_sync(lambda tx: fairness.figures(tx, ledger_now(tx, estimate), window_us))
 
 
 # --- resolving the target ----------------------------------------------------------------------------
 
 
-def _known(tx: Tx, now: int, gate: Gate) -> Gate:
+def _require_known_scope(tx: Tx, now: int, gate: Gate) -> Gate:
     """Return a handler or credential scope if it exists. Otherwise raise :class:`NotFound` with suggestions."""
     if gate.kind is GateKind.HANDLER:
-        known = {row[0] for row in tx.rows(sql("why_handlers"), (load.WORKERS, LOOKED))}
+        known_names = {row[0] for row in tx.rows(sql("why_handlers"), (load.WORKERS, LOOKED))}
     else:
-        known = {scope for _, scope in tx.rows(sql("pause_credentials"), (gates.LISTED,))}
-        known |= {view.name for view in gates.every(tx, now) if view.kind == gate.kind.label}
-    if gate.name in known or _live(tx, now, gate):
+        known_names = {scope for _, scope in tx.rows(sql("pause_credentials"), (gates.LISTED,))}
+        known_names |= {view.name for view in gates.every(tx, now) if view.kind == gate.kind.label}
+    if gate.name in known_names or _unfinished_groups(tx, now, gate):
         return gate
-    meant = near(tx, gate)
-    listed = f"known names: {', '.join(sorted(known)[:10])}" if known else None
-    what = "handler" if gate.kind is GateKind.HANDLER else "credential scope"
+    suggestion = near(tx, gate)
+    names_hint = f"known names: {', '.join(sorted(known_names)[:10])}" if known_names else None
+    kind_label = "handler" if gate.kind is GateKind.HANDLER else "credential scope"
     raise NotFound(
-        f"there is no {what} {gate.name!r} in the ledger",
+        f"there is no {kind_label} {gate.name!r} in the ledger",
         param=gate.kind.label,
-        hint=f"did you mean {meant}?" if meant else listed,
+        hint=f"did you mean {suggestion}?" if suggestion else names_hint,
     )
 
 
-def _resolve(tx: Tx, actor: str, target: str | None, destination: str | None, tenant: str | None) -> Gate:
+def _resolve_target(tx: Tx, actor: str, target: str | None, destination: str | None, tenant: str | None) -> Gate:
     if target is not None and destination is not None:
         raise InvalidInput("specify either a target or --destination, not both", param="target")
-    wanted = destination if destination is not None else target
-    covered = lookup.only_tenant(actor, tenant)
-    if wanted is None:
-        return Gate(GateKind.ALL) if covered is None else _tenant(tx, covered)
-    row = lookup.find_destination(tx, actor, wanted, tenant)
-    is_destination, is_tenant = map(bool, tx.rows(sql("why_known"), (wanted,))[0])
-    is_destination = is_destination and registry.find(tx, wanted) is None  # not a webhook destination out of scope
+    name = destination if destination is not None else target
+    actor_tenant = lookup.only_tenant(actor, tenant)
+    if name is None:
+        return Gate(GateKind.ALL) if actor_tenant is None else _require_tenant(tx, actor_tenant)
+    row = lookup.find_destination(tx, actor, name, tenant)
+    is_destination, is_tenant = map(bool, tx.rows(sql("why_known"), (name,))[0])
+    is_destination = is_destination and destinations.find(tx, name) is None  # not a webhook destination out of scope
     if destination is not None or tenant is not None:
         is_tenant = False
-    is_tenant = is_tenant and covered in (None, wanted)
+    is_tenant = is_tenant and actor_tenant in (None, name)
     if (row is not None or is_destination) and is_tenant:
         raise InvalidInput(
-            f"{wanted!r} is both a destination and a tenant",
+            f"{name!r} is both a destination and a tenant",
             param="target",
-            hint=f"use --destination {wanted} or --tenant {wanted}",
+            hint=f"use --destination {name} or --tenant {name}",
         )
     if row is not None:
         return Gate(GateKind.DESTINATION, row.destination_id)
     if is_destination:
-        return Gate(GateKind.DESTINATION, wanted)
+        return Gate(GateKind.DESTINATION, name)
     if is_tenant:
-        return Gate(GateKind.TENANT, wanted)
-    meant = near(tx, Gate(GateKind.DESTINATION, wanted), covered)
-    if meant is None and covered is None:
-        meant = near(tx, Gate(GateKind.TENANT, wanted))
-    other = "use --handler for a handler, or --credential for a credential scope"
+        return Gate(GateKind.TENANT, name)
+    suggestion = near(tx, Gate(GateKind.DESTINATION, name), actor_tenant)
+    if suggestion is None and actor_tenant is None:
+        suggestion = near(tx, Gate(GateKind.TENANT, name))
+    fallback_hint = "use --handler for a handler, or --credential for a credential scope"
     raise NotFound(
-        f"there is no destination or tenant {wanted!r} in "
-        + ("the ledger" if covered is None else f"tenant {covered}"),
+        f"there is no destination or tenant {name!r} in "
+        + ("the ledger" if actor_tenant is None else f"tenant {actor_tenant}"),
         param="target",
-        hint=f"did you mean {meant}?" if meant else other,
+        hint=f"did you mean {suggestion}?" if suggestion else fallback_hint,
     )
 
 
-def _tenant(tx: Tx, tenant: str) -> Gate:
+def _require_tenant(tx: Tx, tenant: str) -> Gate:
     if not tx.rows(sql("why_known"), (tenant,))[0][1]:
         raise NotFound(f"there is no tenant {tenant!r} in the ledger", param="tenant")
     return Gate(GateKind.TENANT, tenant)
@@ -293,28 +293,28 @@ def _tenant(tx: Tx, tenant: str) -> Gate:
 # --- building the explanation ------------------------------------------------------------------------
 
 
-def _finished(tx: Tx, now: int, seq: int) -> StateReason:
+def _finished_reason(tx: Tx, now: int, seq: int) -> StateReason:
     """Explain a finished delivery, including the replay that a dead letter is in."""
-    known = explanation.load(tx, now, seq)
-    found = explanation.describe(known)
-    parts = [found.effect, planned(tx, now, seq)] if found.code == "dead" else [found.next_step]
-    if found.code == "dead" and known.view.last_category == Category.CREDENTIAL_REFUSED:
-        parts.append(refused(tx, known.view.destination))
-    return StateReason(found.code, "; ".join([found.state, *parts]), found.since_at)
+    details = explanation.load(tx, now, seq)
+    explained = explanation.describe(details)
+    parts = [explained.effect, planned(tx, now, seq)] if explained.code == "dead" else [explained.next_step]
+    if explained.code == "dead" and details.view.last_category == Category.CREDENTIAL_REFUSED:
+        parts.append(refused(tx, details.view.destination))
+    return StateReason(explained.code, "; ".join([explained.state, *parts]), explained.since_at)
 
 
-def _delivery(tx: Tx, now: int, seq: int) -> StatusExplanation:
+def _explain_delivery(tx: Tx, now: int, seq: int) -> StatusExplanation:
     view, reasons = of_delivery(tx, now, seq, ScopeFormatter(tx))
-    first = reasons[0] if reasons else _finished(tx, now, seq)
+    main_reason = reasons[0] if reasons else _finished_reason(tx, now, seq)
     return StatusExplanation(
         "delivery",
         view.id,
         view.id,
         now,
-        first.text,
-        first.code,
-        first.since_at,
-        first.until_at,
+        main_reason.text,
+        main_reason.code,
+        main_reason.since_at,
+        main_reason.until_at,
         tuple(reasons[1:]),
         view.id,
         (),
@@ -322,144 +322,152 @@ def _delivery(tx: Tx, now: int, seq: int) -> StatusExplanation:
     )
 
 
-def _group(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
+def _explain_scope(tx: Tx, now: int, gate: Gate) -> StatusExplanation:
     meter = LoadMeter(tx, now)
     names = meter.names
-    whose = "all tenants and destinations" if gate.kind is GateKind.ALL else names.gate(gate)
-    found = _live(tx, now, gate)
-    seen = next((what for what in _EXPLAIN_ORDER if what in found), None)
-    due = WaitCondition.DUE in found or WaitCondition.SOLO in found
-    passed = meter.over(gate)[0]
-    everybody = {str(over) for over in passed}
-    standing = [meter.gates[over] for over in passed if over in meter.gates]
-    shut = [told for view in standing for told in of_gate(tx, now, view, names) if told.code in _ALWAYS_REPORTED]
-    one: str | None = None
-    if seen is None:
-        dead = _dead(tx, now, gate, names)
-        among = f" among its newest {LOOKED:,} deliveries" if _truncated(tx, gate) else ""
-        nothing = StateReason("nothing", f"nothing is waiting for {whose}{among}")
-        reasons = [nothing, *([] if dead is None else [dead]), *shut]
+    scope_name = "all tenants and destinations" if gate.kind is GateKind.ALL else names.gate(gate)
+    groups = _unfinished_groups(tx, now, gate)
+    main_kind = next((kind for kind in _EXPLAIN_ORDER if kind in groups), None)
+    has_due = WaitCondition.DUE in groups or WaitCondition.SOLO in groups
+    scopes = meter.over(gate)[0]
+    scope_keys = {str(scope) for scope in scopes}
+    scope_views = [meter.gates[scope] for scope in scopes if scope in meter.gates]
+    blockers = [
+        reason for view in scope_views for reason in of_gate(tx, now, view, names) if reason.code in _ALWAYS_REPORTED
+    ]
+    example_id: str | None = None
+    if main_kind is None:
+        dead_reason = _dead_letter_reason(tx, now, gate, names)
+        truncation_note = f" among its newest {LOOKED:,} deliveries" if _is_truncated(tx, gate) else ""
+        idle_reason = StateReason("nothing", f"nothing is waiting for {scope_name}{truncation_note}")
+        reasons = [idle_reason, *([] if dead_reason is None else [dead_reason]), *blockers]
     else:
-        view, causes = of_delivery(tx, now, found[seen].seq, names)
-        one = view.id
-        causes = [told for told in causes if due or told.code not in ("rate", "concurrency")]
+        view, causes = of_delivery(tx, now, groups[main_kind].seq, names)
+        example_id = view.id
+        causes = [cause for cause in causes if has_due or cause.code not in ("rate", "concurrency")]
         # List reasons that block the whole target first. Attribute the others to the individual delivery.
-        shared = [told for told in causes if told.over in everybody]
-        own = [told for told in causes if told not in shared]
-        reasons = [*shared, *(_secondary(told, one) for told in own)]
-        if not shared:
-            reasons[0] = replace(own[0], text=_group_text(own[0], seen, found, one, now))
-        reasons[0] = replace(reasons[0], text=f"{reasons[0].text}; {_counts(found)} for {whose}")
-        if seen in (WaitCondition.RUNNING, WaitCondition.LOST):
-            reasons += shut
-    first, *also = reasons
-    measured = meter.load(gate, _due(found)) if due and gate.kind is not GateKind.CREDENTIAL else None
-    overloads = [] if measured is None else _overloads(meter, gate, measured)
-    also += [StateReason("overload", f"{capacity.overload(over)}: {capacity.helps(over)}") for over in overloads]
+        shared_causes = [cause for cause in causes if cause.over in scope_keys]
+        own_causes = [cause for cause in causes if cause not in shared_causes]
+        reasons = [*shared_causes, *(_secondary_reason(cause, example_id) for cause in own_causes)]
+        if not shared_causes:
+            reasons[0] = replace(own_causes[0], text=_group_text(own_causes[0], main_kind, groups, example_id, now))
+        reasons[0] = replace(reasons[0], text=f"{reasons[0].text}; {_format_counts(groups)} for {scope_name}")
+        if main_kind in (WaitCondition.RUNNING, WaitCondition.LOST):
+            reasons += blockers
+    main_reason, *other_reasons = reasons
+    scope_load = meter.load(gate, _due_count(groups)) if has_due and gate.kind is not GateKind.CREDENTIAL else None
+    overloads = [] if scope_load is None else _overloads(meter, gate, scope_load)
+    other_reasons += [
+        StateReason("overload", f"{capacity.overload(overload)}: {capacity.helps(overload)}") for overload in overloads
+    ]
     return StatusExplanation(
         kind=gate.kind.label,
         target=gate.name,
         name=names.destination(gate.name) if gate.kind is GateKind.DESTINATION else gate.name,
         now_at=now,
-        text=first.text,
-        code=first.code,
-        since_at=first.since_at,
-        until_at=first.until_at,
-        also=tuple(also),
-        delivery=one,
-        live=tuple(StateCount(what.name.lower(), some.count, some.at) for what, some in sorted(found.items())),
-        load=measured,
-        goes_on=due
+        text=main_reason.text,
+        code=main_reason.code,
+        since_at=main_reason.since_at,
+        until_at=main_reason.until_at,
+        also=tuple(other_reasons),
+        delivery=example_id,
+        live=tuple(StateCount(kind.name.lower(), group.count, group.at) for kind, group in sorted(groups.items())),
+        load=scope_load,
+        goes_on=has_due
         and not overloads
-        and first.code in _PROGRESSING
-        and (first.over is None or first.over in everybody)
-        and not _partly_blocked(meter, gate, passed),
-        remedies=capacity.remedies(measured) if measured is not None and measured.over else (),
+        and main_reason.code in _PROGRESSING_CODES
+        and (main_reason.over is None or main_reason.over in scope_keys)
+        and not _partly_blocked(meter, gate, scopes),
+        remedies=capacity.remedies(scope_load) if scope_load is not None and scope_load.over else (),
     )
 
 
-def _dead(tx: Tx, now: int, gate: Gate, names: ScopeFormatter) -> StateReason | None:
+def _dead_letter_reason(tx: Tx, now: int, gate: Gate, names: ScopeFormatter) -> StateReason | None:
     """Summarize a target's dead letters: count, main cause and a command to list them. Return None if none exist."""
     from redrive.ledger.queries.search import (  # importing SQLAlchemy takes longer than most queries
         DeadLetterFilter,
         count_dead,
     )
 
-    chosen = {
+    dead_filter = {
         GateKind.ALL: DeadLetterFilter(),
         GateKind.DESTINATION: DeadLetterFilter(destination=gate.name),
         GateKind.TENANT: DeadLetterFilter(tenant=gate.name),
         GateKind.HANDLER: DeadLetterFilter(handler=gate.name),
     }.get(gate.kind)
-    counts = [] if chosen is None else count_dead(tx, chosen)
+    counts = [] if dead_filter is None else count_dead(tx, dead_filter)
     if not counts:
         return None
-    total, most = sum(one.count for one in counts), counts[0]
-    newest = max(one.newest_at for one in counts)
-    are = "delivery is" if total == 1 else "deliveries are"
-    why = f"{most.cause}, last failure {most.category}"
-    why = f"with cause {why}" if len(counts) == 1 else f"{most.count:,} of them with cause {why}"
+    total, top_group = sum(group.count for group in counts), counts[0]
+    newest_at = max(group.newest_at for group in counts)
+    subject = "delivery is" if total == 1 else "deliveries are"
+    cause_text = f"{top_group.cause}, last failure {top_group.category}"
+    cause_text = (
+        f"with cause {cause_text}" if len(counts) == 1 else f"{top_group.count:,} of them with cause {cause_text}"
+    )
     options = "" if gate.kind is GateKind.ALL else f" {names.options(gate)}"
-    text = f"{total:,} {are} dead, {why}, the newest {at(newest, now)}: redrive dead list{options}"
-    return StateReason("dead", text, since_at=min(one.oldest_at for one in counts))
+    text = f"{total:,} {subject} dead, {cause_text}, the newest {at(newest_at, now)}: redrive dead list{options}"
+    return StateReason("dead", text, since_at=min(group.oldest_at for group in counts))
 
 
-def _live(tx: Tx, now: int, gate: Gate) -> Live:
+def _unfinished_groups(tx: Tx, now: int, gate: Gate) -> Live:
     """Return a target's unfinished deliveries, grouped by state."""
     if gate.kind is GateKind.ALL:
         return load.live(tx, now)
     if gate.kind is not GateKind.CREDENTIAL:
         return load.live(tx, now, **{gate.kind.label: gate.name})
-    return load.together(load.live(tx, now, destination=one) for one in sharing(tx, gate.name)[0])
+    return load.together(load.live(tx, now, destination=destination) for destination in sharing(tx, gate.name)[0])
 
 
-def _partly_blocked(meter: LoadMeter, gate: Gate, passed: Sequence[Gate]) -> bool:
+def _partly_blocked(meter: LoadMeter, gate: Gate, scopes: Sequence[Gate]) -> bool:
     """Return whether some deliveries of ``gate`` may be blocked by another scope, such as one paused destination."""
-    below = (view for view in meter.gates.values() if view.gate not in passed and view.gate.kind is not gate.kind)
-    return any(load.closed(view, meter.now) for view in below)
+    other_scopes = (
+        view for view in meter.gates.values() if view.gate not in scopes and view.gate.kind is not gate.kind
+    )
+    return any(load.closed(view, meter.now) for view in other_scopes)
 
 
-def _overloads(meter: LoadMeter, gate: Gate, measured: Load) -> list[Load]:
+def _overloads(meter: LoadMeter, gate: Gate, scope_load: Load) -> list[Load]:
     """Find sustained overloads at the target and at the limit scopes that its deliveries pass through."""
-    found = [measured] if measured.over else []
-    for over in load.limited_overloads(meter):
-        below = Gate(GateKind[over.kind.upper()], over.name)
-        if below.kind is not gate.kind and (gate.kind is GateKind.ALL or meter.waiting(gate, below).count):
-            found.append(over)
-    return found
+    overloads = [scope_load] if scope_load.over else []
+    for overload in load.limited_overloads(meter):
+        scope = Gate(GateKind[overload.kind.upper()], overload.name)
+        if scope.kind is not gate.kind and (gate.kind is GateKind.ALL or meter.waiting(gate, scope).count):
+            overloads.append(overload)
+    return overloads
 
 
-def _group_text(told: StateReason, seen: WaitCondition, found: Live, one: str, now: int) -> str:
+def _group_text(reason: StateReason, kind: WaitCondition, groups: Live, delivery_id: str, now: int) -> str:
     """Explain the state of a group of deliveries, using the reason found for its earliest delivery as the example."""
-    if seen is WaitCondition.RUNNING:
-        return f"nothing is waiting: the oldest running attempt started {at(found[seen].at, now)}"
-    return f"{'nothing is due: the first' if seen is WaitCondition.LATER else 'the oldest'}, {one}, {_predicate(told)}"
+    if kind is WaitCondition.RUNNING:
+        return f"nothing is waiting: the oldest running attempt started {at(groups[kind].at, now)}"
+    return f"{'nothing is due: the first' if kind is WaitCondition.LATER else 'the oldest'}, {delivery_id}, {_predicate(reason)}"
 
 
-def _secondary(told: StateReason, one: str) -> StateReason:
+def _secondary_reason(reason: StateReason, delivery_id: str) -> StateReason:
     """Name the delivery in the text of an additional reason for waiting, unless it applies to a whole limit scope."""
-    if told.code == "age":
-        return replace(told, text=told.text.replace("the delivery", one, 1))
-    return told if told.over is not None else replace(told, text=f"{one} {_predicate(told)}")
+    if reason.code == "age":
+        return replace(reason, text=reason.text.replace("the delivery", delivery_id, 1))
+    return reason if reason.over is not None else replace(reason, text=f"{delivery_id} {_predicate(reason)}")
 
 
-def _predicate(told: StateReason) -> str:
+def _predicate(reason: StateReason) -> str:
     """Reword a reason for waiting so that it can follow a delivery ID in a sentence: ``is scheduled for ...``."""
-    if told.text.startswith("next attempt"):
-        return f"has its {told.text}"
-    return f"{'is' if told.code in _STATES else 'is waiting:'} {told.text}"
+    if reason.text.startswith("next attempt"):
+        return f"has its {reason.text}"
+    return f"{'is' if reason.code in _STATE_CODES else 'is waiting:'} {reason.text}"
 
 
-def _counts(found: Live) -> str:
+def _format_counts(groups: Live) -> str:
     """Format counts as ``12 due, 4 scheduled and 3 running``."""
-    parts = [f"{found[what].count} {word}" for what, word in _LABELS.items() if what in found]
+    parts = [f"{groups[kind].count} {label}" for kind, label in _LABELS.items() if kind in groups]
     return parts[0] if len(parts) == 1 else f"{', '.join(parts[:-1])} and {parts[-1]}"
 
 
-def _due(found: Live) -> Count:
-    parts = [found[what].count for what in (WaitCondition.DUE, WaitCondition.SOLO) if what in found]
+def _due_count(groups: Live) -> Count:
+    parts = [groups[kind].count for kind in (WaitCondition.DUE, WaitCondition.SOLO) if kind in groups]
     return Count(sum(part.count for part in parts), any(part.more for part in parts))
 
 
-def _truncated(tx: Tx, gate: Gate) -> bool:
+def _is_truncated(tx: Tx, gate: Gate) -> bool:
     return gate.kind not in (GateKind.ALL, GateKind.TENANT) and tx.rows(sql("count_live"), (LOOKED + 1,))[0][0] > LOOKED

@@ -47,17 +47,21 @@ def schema(known: Sequence[SchemaMigration], version: int) -> Iterator[CheckResu
     if version == 0:
         yield failed("schema", "there is no ledger yet", "run: redrive init")
         return
-    todo, held = lacking(known, version)
+    pending, second_phase = lacking(known, version)
     newest = known[-1].version
-    shown = f"{version} (the latest in this release is {newest})"
-    if todo:
-        yield failed("schema", shown, f"run: redrive migrate (pending: {', '.join(step.label for step in todo)})")
+    version_text = f"{version} (the latest in this release is {newest})"
+    if pending:
+        yield failed(
+            "schema",
+            version_text,
+            f"run: redrive migrate (pending: {', '.join(migration.label for migration in pending)})",
+        )
     elif version > newest:
-        yield warning("schema", shown, "a newer release is in use on this ledger; upgrade redrive on this host")
+        yield warning("schema", version_text, "a newer release is in use on this ledger; upgrade redrive on this host")
     else:
         yield ok("schema", version)
-    if held:
-        names = ", ".join(step.label for step in held)
+    if second_phase:
+        names = ", ".join(migration.label for migration in second_phase)
         yield warning("second phase", f"pending: {names}", f"once every worker runs this release: {FINISH}")
 
 

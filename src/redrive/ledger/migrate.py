@@ -24,7 +24,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 FINISH: Final = "redrive migrate --finish"
-_NAMED: Final = 5
+_MAX_NAMED_WORKERS: Final = 5
 _RELEASE: Final = re.compile(r"v?(\d+(?:\.\d+)*)(?:[.\-_]?(a|b|rc|dev|post)(\d*))?(?:\+.*)?")
 _PHASES: Final = ("dev", "a", "b", "rc", None, "post")
 _RELEASED: Final = re.compile(r"^-- released with functions: sha256 ([0-9a-f]{64})$", re.MULTILINE)
@@ -45,8 +45,8 @@ class SchemaMigration:
         Migrations up to 0.3.0 contained functions that have since moved. Their first line gives the digest of the
         released file, which is used instead because older releases refuse to migrate a ledger with different digests.
         """
-        released = _RELEASED.match(self.text)
-        return released[1] if released else hashlib.sha256(self.text.encode()).hexdigest()
+        match = _RELEASED.match(self.text)
+        return match[1] if match else hashlib.sha256(self.text.encode()).hexdigest()
 
     @property
     def breaking(self) -> bool:
@@ -77,15 +77,15 @@ class RunningWorker(NamedTuple):
 @cache
 def load(package: str) -> tuple[SchemaMigration, ...]:
     """Load a dialect's migrations in order. Migrations that contained only functions left gaps in the numbering."""
-    found = []
+    migrations = []
     for entry in files(package).joinpath("migrations").iterdir():
         if entry.name.endswith(".sql"):
             number, _, name = entry.name[:-4].partition("_")
-            found.append(SchemaMigration(int(number), name, entry.read_text(encoding="utf-8")))
-    found.sort(key=lambda step: step.version)
-    if len({step.version for step in found}) < len(found):
+            migrations.append(SchemaMigration(int(number), name, entry.read_text(encoding="utf-8")))
+    migrations.sort(key=lambda migration: migration.version)
+    if len({migration.version for migration in migrations}) < len(migrations):
         raise LedgerCorrupt("two of the package's migrations have the same number")
-    return tuple(found)
+    return tuple(migrations)
 
 
 def lacking(known: Sequence[SchemaMigration], version: int, *, finish: bool = False) -> PendingMigrations:
@@ -93,22 +93,24 @@ def lacking(known: Sequence[SchemaMigration], version: int, *, finish: bool = Fa
 
     A new ledger (version 0) has no workers that a migration could break, so it gets all of them at once.
     """
-    pending = tuple(step for step in known if step.version > version)
+    pending = tuple(migration for migration in known if migration.version > version)
     if finish or version == 0:
         return PendingMigrations(pending, ())
-    cut = next((index for index, step in enumerate(pending) if step.breaking), len(pending))
-    return PendingMigrations(pending[:cut], pending[cut:])
+    first_breaking = next((index for index, migration in enumerate(pending) if migration.breaking), len(pending))
+    return PendingMigrations(pending[:first_breaking], pending[first_breaking:])
 
 
 def check_usable(known: Sequence[SchemaMigration], version: int, where: str) -> None:
     """Raise :class:`LedgerVersion` if the ledger lacks a migration that this release requires."""
-    needed = max(step.version for step in known if not step.breaking or step.version == 1)
-    if version >= needed:
+    required_version = max(migration.version for migration in known if not migration.breaking or migration.version == 1)
+    if version >= required_version:
         return
     hint = "run: redrive migrate" if version else "run: redrive init"
-    if any(step.version <= needed for step in lacking(known, version).held):
+    if any(migration.version <= required_version for migration in lacking(known, version).held):
         hint = f"run: {FINISH} (an earlier release's second phase was never finished)"
-    raise LedgerVersion(f"ledger {where} has schema {version}, this release needs {needed}", param="ledger", hint=hint)
+    raise LedgerVersion(
+        f"ledger {where} has schema {version}, this release needs {required_version}", param="ledger", hint=hint
+    )
 
 
 def refuse_newer(breaking: int | None, version: int, where: str) -> None:
@@ -126,17 +128,17 @@ def check_running(tx: Tx, where: str) -> None:
 
     This reads one small table, so it is cheap enough to run on every heartbeat.
     """
-    known = load(f"redrive.ledger.{tx.dialect}")[-1].version
-    breaking: int | None = tx.rows(sql("migration_breaking"), (known,))[0][0]
-    refuse_newer(breaking, breaking or known, where)
+    latest_version = load(f"redrive.ledger.{tx.dialect}")[-1].version
+    breaking: int | None = tx.rows(sql("migration_breaking"), (latest_version,))[0][0]
+    refuse_newer(breaking, breaking or latest_version, where)
 
 
 def check_record(known: Sequence[SchemaMigration], recorded: Iterable[Sequence[object]], where: str) -> None:
     """Raise :class:`LedgerCorrupt` if a recorded (version, name, digest) differs from this release's migration."""
-    by_version: dict[object, SchemaMigration] = {step.version: step for step in known}
+    by_version: dict[object, SchemaMigration] = {migration.version: migration for migration in known}
     for version, name, digest in recorded:
-        step = by_version.get(version)
-        if step is not None and step.digest != digest:
+        migration = by_version.get(version)
+        if migration is not None and migration.digest != digest:
             raise LedgerCorrupt(
                 f"ledger {where}: applied migration {version} ({name}) has a different checksum in this release",
                 hint="either the installed migration files were edited, or an unreleased version migrated the ledger",
@@ -157,13 +159,17 @@ def check_environment(found: str | None, environment: str, where: str) -> None:
 
 def refuse_older(workers: Iterable[RunningWorker], release: str, where: str) -> None:
     """Raise :class:`Conflict`, naming the workers, if any live worker is older than ``release``."""
-    old = [worker for worker in workers if is_older(worker.version, release)]
-    if not old:
+    old_workers = [worker for worker in workers if is_older(worker.version, release)]
+    if not old_workers:
         return
-    shown = ", ".join(f"{one.host} (pid {one.pid}, redrive {one.version})" for one in old[:_NAMED])
-    more = f" and {len(old) - _NAMED} more" if len(old) > _NAMED else ""
+    worker_list = ", ".join(
+        f"{worker.host} (pid {worker.pid}, redrive {worker.version})" for worker in old_workers[:_MAX_NAMED_WORKERS]
+    )
+    overflow_text = (
+        f" and {len(old_workers) - _MAX_NAMED_WORKERS} more" if len(old_workers) > _MAX_NAMED_WORKERS else ""
+    )
     raise Conflict(
-        f"ledger {where}: cannot finish migrating while workers older than {release} are running: {shown}{more}",
+        f"ledger {where}: cannot finish migrating while workers older than {release} are running: {worker_list}{overflow_text}",
         param="finish",
         hint="stop or upgrade these workers and try again; --force migrates anyway, which stops them",
     )
@@ -173,11 +179,11 @@ def is_older(version: str, release: str) -> bool:
     """Return whether ``version`` precedes ``release``. An unparsable version counts as older."""
     if version == release:
         return False
-    mine, other = _order(version), _order(release)
-    return mine is None or other is None or mine < other
+    version_key, release_key = _version_key(version), _version_key(release)
+    return version_key is None or release_key is None or version_key < release_key
 
 
-def _order(version: str) -> tuple[tuple[int, ...], int, int] | None:
+def _version_key(version: str) -> tuple[tuple[int, ...], int, int] | None:
     match = _RELEASE.fullmatch(version.strip().lower())
     if match is None:
         return None

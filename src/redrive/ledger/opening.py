@@ -43,7 +43,7 @@ def create(
     if is_postgres(url):
         from redrive.ledger.postgres import migrate as postgres
 
-        with _connected(url) as (conn, parsed):
+        with _postgres_connection(url) as (conn, parsed):
             now = None if clock is None else clock()
             return postgres.apply(conn, parsed, environment, now, finish=finish, force=force)
     from redrive.ledger.sqlite.clock import LedgerClock
@@ -61,14 +61,14 @@ def pending(url: str) -> PendingMigrations:
     if is_postgres(url):
         from redrive.ledger.postgres import migrate as postgres
 
-        with _connected(url) as (conn, parsed):
+        with _postgres_connection(url) as (conn, parsed):
             return postgres.pending(conn, parsed)
     from redrive.ledger.sqlite import migrate as sqlite
     from redrive.ledger.sqlite.connect import connect, path_of
 
     file = path_of(url)
-    with GATE, closing(connect(file)) as own:
-        return sqlite.pending(own, file)
+    with GATE, closing(connect(file)) as connection:
+        return sqlite.pending(connection, file)
 
 
 def script(url: str, environment: str, finish: bool = False, force: bool = False) -> str:
@@ -76,15 +76,15 @@ def script(url: str, environment: str, finish: bool = False, force: bool = False
     if is_postgres(url):
         from redrive.ledger.postgres import migrate as postgres
 
-        with _connected(url) as (conn, parsed):
+        with _postgres_connection(url) as (conn, parsed):
             return postgres.script(conn, parsed, environment, finish=finish, force=force)
     from redrive.ledger.sqlite import migrate as sqlite
     from redrive.ledger.sqlite.clock import wall_us
     from redrive.ledger.sqlite.connect import connect, path_of
 
     file = path_of(url)
-    with GATE, closing(connect(file)) as own:
-        return sqlite.script(own, file, wall_us(), environment, finish=finish, force=force)
+    with GATE, closing(connect(file)) as connection:
+        return sqlite.script(connection, file, wall_us(), environment, finish=finish, force=force)
 
 
 def drop(url: str) -> None:
@@ -92,16 +92,16 @@ def drop(url: str) -> None:
     if is_postgres(url):
         from redrive.ledger.postgres.statements import text_of
 
-        with _connected(url) as (conn, parsed):
+        with _postgres_connection(url) as (conn, parsed):
             conn.execute(text_of("schema_drop", parsed.schema).dollar)
         return
     from redrive.ledger.sqlite.connect import connect, identify, path_of
     from redrive.ledger.statements import texts
 
     file = path_of(url)
-    with GATE, closing(connect(file)) as own:
-        if identify(own, file):  # otherwise, tables with these names belong to the application
-            own.executescript(texts("sqlite")["schema_drop"])
+    with GATE, closing(connect(file)) as connection:
+        if identify(connection, file):  # otherwise, tables with these names belong to the application
+            connection.executescript(texts("sqlite")["schema_drop"])
 
 
 def look(url: str, environment: str) -> Iterator[CheckResult]:
@@ -109,7 +109,7 @@ def look(url: str, environment: str) -> Iterator[CheckResult]:
     if is_postgres(url):
         from redrive.ledger.postgres import checks as postgres
 
-        return postgres.look(_parsed(url), environment)
+        return postgres.look(_parse_url(url), environment)
     from redrive.ledger.sqlite import checks as sqlite
 
     return sqlite.look(url, environment)
@@ -118,7 +118,7 @@ def look(url: str, environment: str) -> Iterator[CheckResult]:
 def backup(url: str, environment: str, copy: Path) -> None:
     """Copy a live SQLite ledger to a new file. For PostgreSQL, use ``pg_dump``."""
     if is_postgres(url):
-        schema = _parsed(url).schema
+        schema = _parse_url(url).schema
         raise InvalidInput(
             "redrive backup copies SQLite ledgers only",
             param="ledger",
@@ -153,7 +153,7 @@ def is_postgres(url: str) -> bool:
 def check_url(url: str) -> None:
     """Raise :class:`ConfigError` if the URL is invalid or its driver is not installed. Does not connect."""
     if is_postgres(url):
-        _parsed(url)
+        _parse_url(url)
         return
     from redrive.ledger.sqlite.connect import path_of
 
@@ -200,15 +200,15 @@ def found(url: str, before: str) -> str:
     If the process has moved to ``/`` and the file exists only at the previously resolved URL ``before``, return that.
     In any other directory a missing file must be an error, since work written to another file would be overlooked.
     """
-    here = located(url)
-    if here == before or is_postgres(url):
-        return here
+    absolute_url = located(url)
+    if absolute_url == before or is_postgres(url):
+        return absolute_url
     from redrive.ledger.sqlite.connect import path_of
 
     with suppress(ConfigError, OSError):
-        if Path.cwd() == Path("/") and not path_of(here).exists() and path_of(before).exists():
+        if Path.cwd() == Path("/") and not path_of(absolute_url).exists() and path_of(before).exists():
             return before
-    return here
+    return absolute_url
 
 
 def begin_anew(url: str) -> None:
@@ -231,13 +231,13 @@ def same(one: str, other: str) -> bool:
 
 def _identity(url: str) -> object:
     if is_postgres(url):
-        return _parsed(url).place
+        return _parse_url(url).place
     from redrive.ledger.sqlite.connect import path_of
 
     return os.path.realpath(path_of(url))
 
 
-def _parsed(url: str) -> PostgresUrl:
+def _parse_url(url: str) -> PostgresUrl:
     from redrive.ledger.postgres.connect import PostgresUrl, driver
 
     parsed = PostgresUrl.parse(url)
@@ -255,9 +255,9 @@ def _parsed(url: str) -> PostgresUrl:
 
 
 @contextmanager
-def _connected(url: str) -> Iterator[tuple[psycopg.Connection[Any], PostgresUrl]]:
+def _postgres_connection(url: str) -> Iterator[tuple[psycopg.Connection[Any], PostgresUrl]]:
     from redrive.ledger.postgres.connect import connect
 
-    parsed = _parsed(url)
+    parsed = _parse_url(url)
     with closing(connect(parsed)) as conn:
         yield conn, parsed

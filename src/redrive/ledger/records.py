@@ -31,11 +31,11 @@ def hold_word(hold: int) -> str | None:
     return None if hold == HoldReason.NONE else HoldReason(hold).name.lower()
 
 
-def _plain(name: str, value: Any) -> Any:
+def _to_json_value(name: str, value: Any) -> Any:
     if isinstance(value, Record):
         return value.as_dict()
     if isinstance(value, tuple):
-        return [_plain("", item) for item in value]
+        return [_to_json_value("", item) for item in value]
     if isinstance(value, int) and not isinstance(value, bool) and (name == "at" or name.endswith("_at")):
         return iso(value)
     return value
@@ -48,7 +48,7 @@ class Record:
 
     def as_dict(self) -> dict[str, Any]:
         """Return the record as a JSON-serializable dictionary, with timestamps in ISO 8601."""
-        return {f.name: _plain(f.name, getattr(self, f.name)) for f in fields(self)}  # type: ignore[arg-type]
+        return {f.name: _to_json_value(f.name, getattr(self, f.name)) for f in fields(self)}  # type: ignore[arg-type]
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,10 +106,10 @@ class DeliveryView(Record):
     @classmethod
     def from_row(cls, row: Sequence[Any]) -> Self:
         """Build the record from a row of the ``show`` statement."""
-        (delivery_id, handler, tenant, scope, destination, key, event_id, event_type, event_key, *rest) = row
-        (disposition, hold, generation, attempt, max_attempts, deadline_at, available_at, fence, *rest) = rest
-        (lane, priority, category, ambiguous, cancel, deferrals, queued, due, content_type, *rest) = rest
-        (envelope, policy, worker, started_at, leased_until) = rest
+        (delivery_id, handler, tenant, scope, destination, key, event_id, event_type, event_key, *remaining) = row
+        (disposition, hold, generation, attempt, max_attempts, deadline_at, available_at, fence, *remaining) = remaining
+        (lane, priority, category, ambiguous, cancel, deferrals, queued, due, content_type, *remaining) = remaining
+        (envelope, policy, worker, started_at, leased_until) = remaining
         return cls(
             id=to_text("dlv", delivery_id),
             handler=handler,
@@ -180,8 +180,8 @@ class AttemptView(Record):
     @classmethod
     def from_row(cls, delivery: bytes, row: Sequence[Any]) -> Self:
         """Build the record from a row of the ``attempts`` statement."""
-        (number, generation, fence, worker, started_at, ended_at, duration, outcome, category, *rest) = row
-        status, retry_after, next_at, deferrals, flags, said, location, message = rest
+        (number, generation, fence, worker, started_at, ended_at, duration, outcome, category, *remaining) = row
+        status, retry_after, next_at, deferrals, flags, excerpt, location, message = remaining
         return cls(
             id=to_text("att", attempt_id(delivery, fence)),
             number=number,
@@ -198,8 +198,10 @@ class AttemptView(Record):
             next_at=next_at,
             deferrals=deferrals,
             flags=flag_words(flags),
-            excerpt=None if status is None else said,
-            error=said if status is None else None,  # without a response, the excerpt column holds the exception class
+            excerpt=None if status is None else excerpt,
+            error=excerpt
+            if status is None
+            else None,  # without a response, the excerpt column holds the exception class
             location=location,
             message=message,
         )
@@ -257,9 +259,9 @@ class DeadLetterView(Record):
             destination,
             event,
             event_type,
-            *rest,
+            *remaining,
         ) = row
-        cause, category, attempts, first_at, last_at, ambiguous, policy, died_at, queued, envelope, key = rest
+        cause, category, attempts, first_at, last_at, ambiguous, policy, died_at, queued, envelope, key = remaining
         return cls(
             number=number,
             delivery=to_text("dlv", delivery),
@@ -464,6 +466,6 @@ class StatusView(Record):
 
     def as_dict(self) -> dict[str, Any]:
         """Return the status as a JSON-serializable dictionary, with timestamps in ISO 8601."""
-        shown = Record.as_dict(self)
-        shown["dispositions"] = {word: count.as_dict() for word, count in self.dispositions.items()}
-        return shown
+        document = Record.as_dict(self)
+        document["dispositions"] = {state: count.as_dict() for state, count in self.dispositions.items()}
+        return document

@@ -46,18 +46,18 @@ def texts(dialect: Dialect) -> dict[str, str]:
 
 def read(folder: Traversable, dialect: Dialect) -> dict[str, str]:
     """Load the statements in a folder's ``.sql`` files. Raises :class:`ValueError` for a duplicate name."""
-    found: dict[str, str] = {}
+    statements: dict[str, str] = {}
     for file in folder.iterdir():
         if not file.name.endswith(".sql"):
             continue
         parts = _HEADING.split(file.read_text(encoding="utf-8"))
-        for name, only, text in zip(parts[1::3], parts[2::3], parts[3::3], strict=True):
-            if only not in (None, dialect):
+        for name, only_dialect, text in zip(parts[1::3], parts[2::3], parts[3::3], strict=True):
+            if only_dialect not in (None, dialect):
                 continue
-            if name in found:
+            if name in statements:
                 raise ValueError(f"{file.name}: the statement {name} is defined twice")
-            found[name] = text if only or dialect == "postgres" else _for_sqlite(text)
-    return found
+            statements[name] = text if only_dialect or dialect == "postgres" else _for_sqlite(text)
+    return statements
 
 
 def bare(text: str) -> str:

@@ -7,7 +7,7 @@ from typing import Final
 
 from redrive.domain.units import DAY
 
-_FIRST: Final = datetime(1, 1, 1, tzinfo=UTC)
+_MIN_DATETIME: Final = datetime(1, 1, 1, tzinfo=UTC)
 _FIRST_DAY: Final = -719_162  # counted from 1970-01-01
 _CYCLE_DAYS: Final = 146_097  # 400 Gregorian years, exactly
 
@@ -16,16 +16,16 @@ def iso(us: int) -> str:
     """Format microseconds UTC as ISO 8601: ``2026-08-21T02:00:00.000000Z``. Years after 9999 look like ``+10026``."""
     # datetime supports only the years 1 to 9999, but the calendar repeats every 400 years.
     cycles, us = divmod(us - _FIRST_DAY * DAY, _CYCLE_DAYS * DAY)
-    moment = _FIRST + timedelta(microseconds=us)
+    moment = _MIN_DATETIME + timedelta(microseconds=us)
     year = moment.year + 400 * cycles
-    shown = f"{year:04d}" if 0 <= year <= 9999 else f"{year:+05d}"
-    return f"{shown}{moment:-%m-%dT%H:%M:%S.%f}Z"
+    year_text = f"{year:04d}" if 0 <= year <= 9999 else f"{year:+05d}"
+    return f"{year_text}{moment:-%m-%dT%H:%M:%S.%f}Z"
 
 
 def utc(us: int, *, digits: int = 0) -> str:
     """Format a timestamp for display, as in ``2026-08-21 02:00:00Z``, with ``digits`` decimal places."""
-    whole, _, fraction = iso(us).replace("T", " ").rstrip("Z").partition(".")
-    return whole + (f".{fraction[:digits]}" if digits else "") + "Z"
+    to_seconds, _, fraction = iso(us).replace("T", " ").rstrip("Z").partition(".")
+    return to_seconds + (f".{fraction[:digits]}" if digits else "") + "Z"
 
 
 def span(us: int) -> str:
@@ -39,14 +39,14 @@ def span(us: int) -> str:
     if us < 60_000_000:
         return f"{us / 1_000_000:.3g} s"
     minutes = us // 60_000_000
-    large, small, names = (
+    major, minor, units = (
         (us // 60_000_000, us // 1_000_000 % 60, ("min", "s"))
         if minutes < 60
         else (minutes // 60, minutes % 60, ("h", "min"))
         if minutes < 2_880
         else (minutes // 1_440, minutes // 60 % 24, ("d", "h"))
     )
-    return f"{large} {names[0]}" + (f" {small} {names[1]}" if small else "")
+    return f"{major} {units[0]}" + (f" {minor} {units[1]}" if minor else "")
 
 
 def distance(us: int) -> str:
@@ -57,7 +57,7 @@ def distance(us: int) -> str:
 
 def ago(us: int, now: int) -> str:
     """Format a time relative to ``now``: ``3 min ago``, ``in 12 s`` or ``now``."""
-    away = abs(us - now)
-    if away < 1_000_000:
+    distance_us = abs(us - now)
+    if distance_us < 1_000_000:
         return "now"
-    return f"in {distance(away)}" if us > now else f"{distance(away)} ago"
+    return f"in {distance(distance_us)}" if us > now else f"{distance(distance_us)} ago"

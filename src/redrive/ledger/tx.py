@@ -63,8 +63,8 @@ class Savepoint(Protocol):
 
 def int_array(tx: Tx, values: Iterable[int]) -> str:
     """Encode integers as one array parameter in the transaction's dialect."""
-    inside = ",".join(map(str, values))
-    return f"[{inside}]" if tx.dialect == "sqlite" else f"{{{inside}}}"
+    elements = ",".join(map(str, values))
+    return f"[{elements}]" if tx.dialect == "sqlite" else f"{{{elements}}}"
 
 
 Operation = Callable[[Any, int], T]

@@ -16,7 +16,7 @@ from redrive.domain.identity import is_id
 from redrive.errors import Forbidden
 from redrive.ledger.base import Ledger
 from redrive.ledger.integrity.audit_chain import ChainReport, Checkpoint, checkpoint, examine, read_checkpoints
-from redrive.ledger.limits import gate_names as names
+from redrive.ledger.limits import gate_names
 from redrive.ledger.limits.pauses import ENGINE
 from redrive.ledger.queries import search
 from redrive.ledger.queries.filters import AuditFilter
@@ -29,12 +29,12 @@ from redrive.operations.audit_descriptions import REFUSED, AuditChange
 
 __all__ = ["Audit", "AuditChange", "AuditFilter", "ChainReport", "Checkpoint", "csv_lines"]
 
-_PAGE: Final = 500
+_PAGE_SIZE: Final = 500
 _SCAN_LIMIT: Final = 10_000
-AUDITED: Final = tuple(each.name for each in fields(AuditEntry))
-_FORMULAS: Final = tuple("=+-@\uff1d\uff0b\uff0d\uff20")
+AUDITED: Final = tuple(field.name for field in fields(AuditEntry))
+_FORMULA_PREFIXES: Final = tuple("=+-@\uff1d\uff0b\uff0d\uff20")
 """Characters that start a spreadsheet formula, including their full-width forms."""
-_INNER: Final = re.compile(rf"[;|\t\r\n][\s\"']*(?=[{re.escape(''.join(_FORMULAS))}])")
+_EMBEDDED_FORMULA: Final = re.compile(rf"[;|\t\r\n][\s\"']*(?=[{re.escape(''.join(_FORMULA_PREFIXES))}])")
 """Matches the start of a formula inside a value, for spreadsheets that split cells on semicolons or tabs."""
 
 
@@ -71,30 +71,30 @@ class Audit:
             if is_confined(actor):
                 _check_target(tx, actor, (filters and filters.target) or "")
             page = search.search_audit(tx, filters or AuditFilter(), after, limit)
-            called = names.labels(tx, tenants_of(actor))
-            return Page([AuditChange.of(entry, called) for entry in page.items], page.next)
+            labels = gate_names.labels(tx, tenants_of(actor))
+            return Page([AuditChange.of(entry, labels) for entry in page.items], page.next)
 
         return self._ledger.read_sync(query)
 
     @operation(Role.VIEWER, "view the audit log")
     def recent_activity(self, since: int, *, actor: str = "library") -> tuple[Count, int]:
         """Return the number of changes and of distinct actors since a Unix time in microseconds."""
-        changes, people, looked, oldest = self._ledger.read_sync(
+        changes, actors, scanned, oldest = self._ledger.read_sync(
             lambda tx: tx.rows(sql("audit_lately"), (since, REFUSED, ENGINE, _SCAN_LIMIT))
         )[0]
-        return Count(changes, more=looked == _SCAN_LIMIT and oldest >= since), people
+        return Count(changes, more=scanned == _SCAN_LIMIT and oldest >= since), actors
 
     @operation(Role.VIEWER, "view the audit log")
     def export(self, filters: AuditFilter | None = None, *, actor: str = "library") -> Iterator[AuditEntry]:
         """Stream the raw entries that match ``filters``, oldest first. Use :func:`csv_lines` to format them as CSV."""
-        chosen, last = filters or AuditFilter(), 0
+        audit_filter, last_entry = filters or AuditFilter(), 0
 
-        def page(tx: Tx) -> Sequence[AuditEntry]:
-            return search.next_audit(tx, chosen, last, _PAGE)
+        def read_page(tx: Tx) -> Sequence[AuditEntry]:
+            return search.next_audit(tx, audit_filter, last_entry, _PAGE_SIZE)
 
-        while found := self._ledger.read_sync(page):
-            yield from found
-            last = found[-1].entry
+        while entries := self._ledger.read_sync(read_page):
+            yield from entries
+            last_entry = entries[-1].entry
 
     def refuse(self, actor: str, doing: str, why: str) -> int:
         """Record a denied request and return the audit entry's number.
@@ -139,8 +139,8 @@ class Audit:
             InvalidInput: The text is not a valid checkpoint.
             EnvironmentMismatch: A checkpoint belongs to another environment.
         """
-        kept = read_checkpoints(checkpoints) if isinstance(checkpoints, str) else checkpoints
-        return examine(self._ledger, kept, progress)
+        saved_checkpoints = read_checkpoints(checkpoints) if isinstance(checkpoints, str) else checkpoints
+        return examine(self._ledger, saved_checkpoints, progress)
 
 
 def _check_target(tx: Tx, actor: str, target: str) -> None:
@@ -165,24 +165,24 @@ def csv_lines(records: Iterable[Record], names: Sequence[str] = AUDITED) -> Iter
     prefixed with ``'``.
     """
     buffer = io.StringIO()
-    write = csv.writer(buffer).writerow
+    write_row = csv.writer(buffer).writerow
 
-    def line() -> str:
+    def pop_line() -> str:
         text = buffer.getvalue()
         buffer.seek(0)
         buffer.truncate()
         return text
 
-    write(names)
-    yield "\ufeff" + line()
+    write_row(names)
+    yield "\ufeff" + pop_line()
     for record in records:
         values = record.as_dict()
-        write([_cell(values[name]) for name in names])
-        yield line()
+        write_row([_escape_cell(values[name]) for name in names])
+        yield pop_line()
 
 
-def _cell(value: object) -> object:
+def _escape_cell(value: object) -> object:
     if not isinstance(value, str):
         return value
-    text = _INNER.sub(r"\g<0>'", value)
-    return f"'{text}" if value[:1] in ("\t", "\r", "\n") or value.lstrip().startswith(_FORMULAS) else text
+    text = _EMBEDDED_FORMULA.sub(r"\g<0>'", value)
+    return f"'{text}" if value[:1] in ("\t", "\r", "\n") or value.lstrip().startswith(_FORMULA_PREFIXES) else text

@@ -53,10 +53,10 @@ _REPLAY_VERBS: Final = {
     "end": "ended",
     "done": "completed",
 }
-_TIMES: Final = frozenset({"max_age", "base", "cap", "floor", "retry_after_cap", "duration_us"})
+_DURATION_FIELDS: Final = frozenset({"max_age", "base", "cap", "floor", "retry_after_cap", "duration_us"})
 """Fields whose values are durations in microseconds."""
-_LONGEST: Final = 300
-_INSTANT: Final = re.compile(r"(\d{4}-\d\d-\d\d)T(\d\d:\d\d:\d\d)\.\d{6}Z")
+_MAX_LENGTH: Final = 300
+_TIMESTAMP_PATTERN: Final = re.compile(r"(\d{4}-\d\d-\d\d)T(\d\d:\d\d:\d\d)\.\d{6}Z")
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,8 +73,8 @@ class AuditChange(Record):
     def of(cls, entry: AuditEntry, names: Mapping[str, str]) -> Self:
         """Describe an audit entry. ``names`` maps destination IDs to display names."""
         before, after = read(entry.before), read(entry.after)
-        change = _INSTANT.sub(r"\1 \2Z", _changed(entry.action, before, after))
-        return cls(entry, _summary(entry, names, before, after), _shortened(change))
+        change = _TIMESTAMP_PATTERN.sub(r"\1 \2Z", _describe_change(entry.action, before, after))
+        return cls(entry, _summary(entry, names, before, after), _truncate(change))
 
     def as_dict(self) -> dict[str, Any]:
         """Return a JSON-serializable dict of the entry and its description, with ``before`` and ``after`` decoded."""
@@ -96,7 +96,7 @@ def _summary(entry: AuditEntry, names: Mapping[str, str], before: Any, after: An
     if target.startswith(("dst_", "destination ")):
         name = target.removeprefix("destination ")
         target = f"destination {names.get(name, name)}"
-    if entry.action == "destination.change" and isinstance(after, dict) and _differing(before, after) == ["secrets"]:
+    if entry.action == "destination.change" and isinstance(after, dict) and _changed_keys(before, after) == ["secrets"]:
         return f"rotated the secret of {target}"
     if entry.action in _TEMPLATES:
         return _TEMPLATES[entry.action].format(target)
@@ -106,7 +106,7 @@ def _summary(entry: AuditEntry, names: Mapping[str, str], before: Any, after: An
     return f"{verb.replace('_', ' ')} {target if target.startswith(noun) else f'{noun} {target}'}"
 
 
-def _changed(action: str, before: Any, after: Any) -> str:
+def _describe_change(action: str, before: Any, after: Any) -> str:
     if action == "gate.paused" and isinstance(after, dict):
         until = f"until {after.get('until') or 'resumed'}"
         return until + (", deliveries do not expire" if after.get("age") == "stop" else "")
@@ -114,36 +114,45 @@ def _changed(action: str, before: Any, after: Any) -> str:
         until = f" until {before['until']}" if before.get("until") else ""
         return f"was paused by {before.get('placed_by')}{until}"
     if action == "destination.tested" and isinstance(after, dict):
-        status, why = after.get("status"), after.get("error") or after.get("category")
-        took = f" after {span(after['duration_us'])}" if "duration_us" in after else ""
-        return f"{'succeeded' if after.get('ok') else 'failed'}: {f'status {status}' if status else why}{took}"
+        status, error = after.get("status"), after.get("error") or after.get("category")
+        duration_text = f" after {span(after['duration_us'])}" if "duration_us" in after else ""
+        return (
+            f"{'succeeded' if after.get('ok') else 'failed'}: {f'status {status}' if status else error}{duration_text}"
+        )
     if isinstance(before, dict) and isinstance(after, dict):
-        was, now = dict(_flat(before)), dict(_flat(after))
-        differing = _differing(was, now)
+        old, new = dict(_flatten(before)), dict(_flatten(after))
+        changed_keys = _changed_keys(old, new)
         return ", ".join(
-            f"{name} {_format_value(name, was.get(name))} → {_format_value(name, now.get(name))}" for name in differing
+            f"{name} {_format_value(name, old.get(name))} → {_format_value(name, new.get(name))}"
+            for name in changed_keys
         )
     if before is None:
-        return "" if after is None else _facts(after)
-    return f"was {_facts(before)}" if after is None else f"{_facts(before)} → {_facts(after)}"
+        return "" if after is None else _format_fields(after)
+    return f"was {_format_fields(before)}" if after is None else f"{_format_fields(before)} → {_format_fields(after)}"
 
 
-def _differing(before: Any, after: dict[str, Any]) -> list[str]:
-    was = before if isinstance(before, dict) else {}
-    return [name for name in {**was, **after} if was.get(name) != after.get(name)]
+def _changed_keys(before: Any, after: dict[str, Any]) -> list[str]:
+    old = before if isinstance(before, dict) else {}
+    return [name for name in {**old, **after} if old.get(name) != after.get(name)]
 
 
-def _flat(facts: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
+def _flatten(fields: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
     """Yield key-value pairs, flattening one level of nested dicts."""
-    for name, value in facts.items():
+    for name, value in fields.items():
         yield from value.items() if isinstance(value, dict) else [(name, value)]
 
 
-def _facts(value: Any) -> str:
+def _format_fields(value: Any) -> str:
     if not isinstance(value, dict):
         return _format_value("", value)
-    said = ((name, one) for name, one in _flat(value) if one is False or one not in (None, [], "", 0))
-    return ", ".join(f"{name.removesuffix('_us')} {_format_value(name, one)}" for name, one in said)
+    set_fields = (
+        (name, field_value)
+        for name, field_value in _flatten(value)
+        if field_value is False or field_value not in (None, [], "", 0)
+    )
+    return ", ".join(
+        f"{name.removesuffix('_us')} {_format_value(name, field_value)}" for name, field_value in set_fields
+    )
 
 
 def _format_value(name: str, value: Any) -> str:
@@ -152,13 +161,13 @@ def _format_value(name: str, value: Any) -> str:
     if value is None or value == []:
         return "none"
     if isinstance(value, int):
-        return span(value) if name in _TIMES else f"{value:,}"
+        return span(value) if name in _DURATION_FIELDS else f"{value:,}"
     if name == "digest":
         return str(value)[:12]
     if isinstance(value, list):
-        return ", ".join(_format_value(name, one) for one in value)
+        return ", ".join(_format_value(name, element) for element in value)
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
 
-def _shortened(text: str) -> str:
-    return text if len(text) <= _LONGEST else text[: _LONGEST - 3] + "..."
+def _truncate(text: str) -> str:
+    return text if len(text) <= _MAX_LENGTH else text[: _MAX_LENGTH - 3] + "..."

@@ -12,8 +12,7 @@ from redrive.domain.actor import Role, sees, sees_all, tenants_of
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits import gate_names as names
-from redrive.ledger.limits import gates
+from redrive.ledger.limits import gate_names, gates
 from redrive.ledger.queries import search, timeline
 from redrive.ledger.queries.filters import AuditFilter, DeadLetterFilter
 from redrive.ledger.records import TimelineEntry
@@ -29,7 +28,7 @@ MOST: Final = 500
 
 LATELY: Final = 100
 """Maximum number of recent dead letters and replays in a destination's timeline."""
-_ENDED: Final = {"delivered": "was delivered", "failed": "failed again", "skipped": "was skipped"}
+_RESULT_PHRASES: Final = {"delivered": "was delivered", "failed": "failed again", "skipped": "was skipped"}
 
 
 class History:
@@ -50,16 +49,16 @@ class History:
         """
 
         def query(tx: Tx) -> list[TimelineEntry]:
-            raw, called = lookup.event(tx, actor, event_id), names.labels(tx, tenants_of(actor))
-            found: list[TimelineEntry] = []
-            for seq, delivery_id, destination in tx.rows(sql("event_whole"), (raw, MOST)):
-                where = {"delivery": to_text("dlv", delivery_id), "destination": destination}
-                name = called.get(destination, destination)
-                found += (
-                    TimelineEntry(each.at, each.kind, f"{name}: {each.text}", {**each.facts, **where})
-                    for each in timeline.timeline(tx, seq, counted=sees_all(actor))
+            raw_id, labels = lookup.event(tx, actor, event_id), gate_names.labels(tx, tenants_of(actor))
+            entries: list[TimelineEntry] = []
+            for seq, delivery_id, destination in tx.rows(sql("event_whole"), (raw_id, MOST)):
+                delivery_facts = {"delivery": to_text("dlv", delivery_id), "destination": destination}
+                name = labels.get(destination, destination)
+                entries += (
+                    TimelineEntry(entry.at, entry.kind, f"{name}: {entry.text}", {**entry.facts, **delivery_facts})
+                    for entry in timeline.timeline(tx, seq, counted=sees_all(actor))
                 )
-            return sorted(found, key=lambda each: each.at)
+            return sorted(entries, key=lambda entry: entry.at)
 
         return self._ledger.read_sync(query)
 
@@ -69,11 +68,13 @@ class History:
 
         def query(tx: Tx) -> list[TimelineEntry]:
             gate = lookup.gate(tx, actor, Gate(GateKind.DESTINATION, destination_id))
-            told = [
-                TimelineEntry(at, what, f"{what.replace('_', ' ')}: {why}" + _until(until), {"reason": why})
-                for at, until, what, why in gates.history(tx, gate, MOST)
+            gate_entries = [
+                TimelineEntry(
+                    at, kind, f"{kind.replace('_', ' ')}: {reason}" + _until_suffix(until), {"reason": reason}
+                )
+                for at, until, kind, reason in gates.history(tx, gate, MOST)
             ]
-            return sorted([*_audit_entries(tx, gate.name, actor), *told], key=lambda each: each.at)
+            return sorted([*_audit_entries(tx, gate.name, actor), *gate_entries], key=lambda entry: entry.at)
 
         return self._ledger.read_sync(query)
 
@@ -82,17 +83,17 @@ class History:
         """Return a timeline of a destination's recent dead letters and replays."""
 
         def query(tx: Tx) -> list[TimelineEntry]:
-            key = lookup.gate(tx, actor, Gate(GateKind.DESTINATION, destination_id)).name
-            found, views = list(_dead_letter_entries(tx, key, actor)), redrives.listed(tx, limit=LATELY)
-            for view in views:
-                if lookup.sees_replay(actor, view) and any(
-                    group["destination"] == key for group in view.shown.get("groups", ())
+            resolved_id = lookup.gate(tx, actor, Gate(GateKind.DESTINATION, destination_id)).name
+            entries, replays = list(_dead_letter_entries(tx, resolved_id, actor)), redrives.listed(tx, limit=LATELY)
+            for replay in replays:
+                if lookup.sees_replay(actor, replay) and any(
+                    group["destination"] == resolved_id for group in replay.shown.get("groups", ())
                 ):
-                    found += _audit_entries(tx, view.id, actor)
-            if len(views) == LATELY and sees_all(actor):
+                    entries += _audit_entries(tx, replay.id, actor)
+            if len(replays) == LATELY and sees_all(actor):
                 text = f"only the latest {LATELY} replays were searched; see: redrive plan list"
-                found.append(TimelineEntry(views[-1].created_at, "cut", text, {"told": LATELY}))
-            return sorted(found, key=lambda each: each.at)
+                entries.append(TimelineEntry(replays[-1].created_at, "cut", text, {"told": LATELY}))
+            return sorted(entries, key=lambda entry: entry.at)
 
         return self._ledger.read_sync(query)
 
@@ -105,29 +106,35 @@ class History:
         """
 
         def query(tx: Tx) -> list[TimelineEntry]:
-            view = lookup.replay(tx, actor, redrive_id)
-            unknown = "an event" if view.is_resend else "a delivery since deleted by ledger retention"
-            ended = [
+            replay = lookup.replay(tx, actor, redrive_id)
+            fallback_name = "an event" if replay.is_resend else "a delivery since deleted by ledger retention"
+            result_entries = [
                 TimelineEntry(
-                    at, state, f"{_name(raw) or unknown} {_ENDED[state]}" + (f": {why}" if why else ""), {"why": why}
+                    at,
+                    state,
+                    f"{_delivery_id_text(raw_id) or fallback_name} {_RESULT_PHRASES[state]}"
+                    + (f": {reason}" if reason else ""),
+                    {"why": reason},
                 )
-                for raw, state, why, at, *_ in tx.rows(sql("redrive_items"), (view.number, 0, 0, MOST))
-                if state in _ENDED
+                for raw_id, state, reason, at, *_ in tx.rows(sql("redrive_items"), (replay.number, 0, 0, MOST))
+                if state in _RESULT_PHRASES
             ]
-            told = sorted([*_audit_entries(tx, view.id, actor), *ended], key=lambda each: each.at)
-            if view.selected > MOST:
-                text = f"showing the first {MOST} of {view.selected:,} deliveries; see: redrive plan items {view.id}"
-                told.append(TimelineEntry(told[-1].at, "cut", text, {"told": MOST, "selected": view.selected}))
-            return told
+            entries = sorted([*_audit_entries(tx, replay.id, actor), *result_entries], key=lambda entry: entry.at)
+            if replay.selected > MOST:
+                text = (
+                    f"showing the first {MOST} of {replay.selected:,} deliveries; see: redrive plan items {replay.id}"
+                )
+                entries.append(TimelineEntry(entries[-1].at, "cut", text, {"told": MOST, "selected": replay.selected}))
+            return entries
 
         return self._ledger.read_sync(query)
 
 
 def _audit_entries(tx: Tx, target: str, actor: str) -> Iterator[TimelineEntry]:
     """Yield a target's audit entries, oldest first."""
-    called = names.labels(tx, tenants_of(actor))
+    labels = gate_names.labels(tx, tenants_of(actor))
     for entry in reversed(search.search_audit(tx, AuditFilter(target=target), None, MOST).items):
-        change = AuditChange.of(entry, called)
+        change = AuditChange.of(entry, labels)
         text = f"{change.did} by {entry.actor}" + (f": {entry.reason}" if entry.reason else "")
         text += f" ({change.change})" if change.change else ""
         facts = {"entry": entry.entry, "actor": entry.actor, "reason": entry.reason, "change": change.change}
@@ -145,17 +152,23 @@ def _dead_letter_entries(tx: Tx, destination_id: str, actor: str) -> Iterator[Ti
     if page.next is not None:
         text = f"showing the latest {LATELY} dead letters; see: redrive dead list --destination {destination_id}"
         yield TimelineEntry(page.items[-1].died_at, "cut", text, {"told": LATELY})
-    for letter in page.items:
-        if not sees(actor, letter.tenant, letter.event_type):
+    for dead_letter in page.items:
+        if not sees(actor, dead_letter.tenant, dead_letter.event_type):
             continue
-        last = letter.category if letter.last_status is None else f"{letter.category} {letter.last_status}"
-        text = f"{letter.delivery} is a dead letter: {letter.cause}, last {last}"
-        yield TimelineEntry(letter.died_at, "dead_letter", text, {"delivery": letter.delivery, "state": letter.state})
+        last_failure = (
+            dead_letter.category
+            if dead_letter.last_status is None
+            else f"{dead_letter.category} {dead_letter.last_status}"
+        )
+        text = f"{dead_letter.delivery} is a dead letter: {dead_letter.cause}, last {last_failure}"
+        yield TimelineEntry(
+            dead_letter.died_at, "dead_letter", text, {"delivery": dead_letter.delivery, "state": dead_letter.state}
+        )
 
 
-def _name(delivery_id: bytes | None) -> str | None:
+def _delivery_id_text(delivery_id: bytes | None) -> str | None:
     return None if delivery_id is None else to_text("dlv", bytes(delivery_id))
 
 
-def _until(at: int | None) -> str:
+def _until_suffix(at: int | None) -> str:
     return "" if at is None else f", until {utc(at)}"

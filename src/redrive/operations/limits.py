@@ -14,11 +14,10 @@ from redrive.domain.identity import is_id
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits import destination_state as switched
-from redrive.ledger.limits import gates
+from redrive.ledger.limits import destination_state, gates
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
 __all__ = ["GateView", "Limits"]
@@ -41,8 +40,8 @@ class Limits:
     @operation(Role.VIEWER, "view limits")
     def list(self, *, actor: str = "library") -> list[GateView]:
         """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed."""
-        found = self._ledger.read_sync(lambda tx: gates.every(tx, self._ledger.estimate()))
-        return [view for view in found if view.in_force]
+        views = self._ledger.read_sync(lambda tx: gates.every(tx, self._ledger.estimate()))
+        return [view for view in views if view.in_force]
 
     @operation(Role.OPERATOR, "set limits")
     def set(
@@ -70,7 +69,7 @@ class Limits:
             Conflict: The current limit differs from ``seen``.
             InvalidInput: No field was given, or the limit is not valid for this scope.
         """
-        self._check(gate, actor)
+        self._check_scope(gate, actor)
         if reason is not None:
             check_reason(reason)
         if not changes:
@@ -83,15 +82,17 @@ class Limits:
         def write(tx: Tx, now: int) -> GateView:
             tx.rows(sql("gates_lock"))  # lock before reading, so that a concurrent change is not lost
             before = current = gates.limit_at(tx, gate)
-            _check_seen(gate, seen, before)
+            _check_unchanged(gate, seen, before)
             if "rate" in changes:
                 current = replace(current, burst=None, rate=None)
             if "max_waiting" in changes and changes["max_waiting"] is None:
                 current = replace(current, when_full=WhenFull.REFUSE)
-            wanted = replace(current, **changes)
-            if wanted.empty and not before.empty:
-                return gates.clear_limit(tx, now, gate, actor=actor, reason=reason, configured=self._by_id(tx))
-            return gates.set_limit(tx, now, gate, wanted, actor=actor, reason=reason)
+            new_limit = replace(current, **changes)
+            if new_limit.empty and not before.empty:
+                return gates.clear_limit(
+                    tx, now, gate, actor=actor, reason=reason, configured=self._configured_by_id(tx)
+                )
+            return gates.set_limit(tx, now, gate, new_limit, actor=actor, reason=reason)
 
         return self._ledger.transact_sync(write)
 
@@ -111,15 +112,15 @@ class Limits:
             NotFound: The scope has no limit.
             Conflict: The limit comes from the configuration or differs from ``seen``.
         """
-        self._check(gate, actor)
+        self._check_scope(gate, actor)
         if reason is not None:
             check_reason(reason)
 
         def write(tx: Tx, now: int) -> None:
             if seen is not None:
                 tx.rows(sql("gates_lock"))
-                _check_seen(gate, seen, gates.limit_at(tx, gate))
-            gates.clear_limit(tx, now, gate, actor=actor, reason=reason, configured=self._by_id(tx))
+                _check_unchanged(gate, seen, gates.limit_at(tx, gate))
+            gates.clear_limit(tx, now, gate, actor=actor, reason=reason, configured=self._configured_by_id(tx))
 
         self._ledger.transact_sync(write)
 
@@ -135,47 +136,49 @@ class Limits:
         Raises:
             NotFound: The scope is not blocked and has no open circuit breaker.
         """
-        self._check(gate, actor)
+        self._check_scope(gate, actor)
         check_reason(reason)
 
         def write(tx: Tx, now: int) -> None:
-            closed = gate.kind is GateKind.DESTINATION and switched.close_breaker(tx, now, gate.name)
-            gates.unblock(tx, now, gate, actor=actor, reason=reason, closed=closed)
+            breaker_closed = gate.kind is GateKind.DESTINATION and destination_state.close_breaker(tx, now, gate.name)
+            gates.unblock(tx, now, gate, actor=actor, reason=reason, closed=breaker_closed)
 
         self._ledger.transact_sync(write)
 
     @operation(Role.OPERATOR, "set limits")
     def apply(self, *, actor: str = "configuration") -> None:
         """Apply the configured limits, keeping operator overrides. Workers call this at startup."""
-        self._ledger.transact_sync(lambda tx, now: gates.apply_configured(tx, now, self._by_id(tx), actor=actor))
+        self._ledger.transact_sync(
+            lambda tx, now: gates.apply_configured(tx, now, self._configured_by_id(tx), actor=actor)
+        )
 
-    def _check(self, gate: Gate, actor: str) -> None:
+    def _check_scope(self, gate: Gate, actor: str) -> None:
         gates.check(gate, Limit())
         check_label(actor, "actor")
         if is_confined(actor):
             self._ledger.read_sync(lambda tx: lookup.gate(tx, actor, gate))
 
-    def _by_id(self, tx: Tx) -> dict[Gate, Limit]:
+    def _configured_by_id(self, tx: Tx) -> dict[Gate, Limit]:
         """Resolve destination names in the configured limits to IDs. A limit set by ID overrides one set by name."""
         if not any(gate.kind is GateKind.DESTINATION for gate in self._configured):
             return self._configured
-        named: dict[str, list[str]] = {}
-        for row in registry.listed(tx, None):
+        ids_by_name: dict[str, list[str]] = {}
+        for row in destinations.listed(tx, None):
             if not is_id(row.name):  # another destination's ID keeps its own limit
-                named.setdefault(row.name, []).append(row.destination_id)
-        found: dict[Gate, Limit] = {}
+                ids_by_name.setdefault(row.name, []).append(row.destination_id)
+        resolved_limits: dict[Gate, Limit] = {}
         for gate, limit in self._configured.items():
-            if gate.kind is GateKind.DESTINATION and gate.name in named:
-                found |= {Gate(gate.kind, one): limit for one in named[gate.name]}
-        return found | {
+            if gate.kind is GateKind.DESTINATION and gate.name in ids_by_name:
+                resolved_limits |= {Gate(gate.kind, destination_id): limit for destination_id in ids_by_name[gate.name]}
+        return resolved_limits | {
             gate: limit
             for gate, limit in self._configured.items()
-            if gate.kind is not GateKind.DESTINATION or gate.name not in named
+            if gate.kind is not GateKind.DESTINATION or gate.name not in ids_by_name
         }
 
 
-def _check_seen(gate: Gate, seen: Limit | None, now: Limit) -> None:
-    if seen not in (None, now):
+def _check_unchanged(gate: Gate, expected: Limit | None, current: Limit) -> None:
+    if expected not in (None, current):
         raise Conflict(
             f"the limit on {gate} was changed by another request",
             param="gate",

@@ -10,7 +10,7 @@ from redrive.domain.actor import Role, sees_all, tenants_of
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import NotFound
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits import gate_names as names
+from redrive.ledger.limits import gate_names
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.tx import Tx
 
@@ -55,12 +55,12 @@ class Naming:
         def query(tx: Tx) -> ResolvedScopes:
             if gate.kind is not GateKind.DESTINATION or as_is:
                 gates = [lookup.gate(tx, actor, gate)]
-                other = as_is and any(row.name == gate.name for row in lookup.visible_destinations(tx, actor))
+                is_ambiguous = as_is and any(row.name == gate.name for row in lookup.visible_destinations(tx, actor))
             else:
-                gates, other = _destination_scopes(tx, actor, gate, tenant), False
-            seen = tuple(names.seen(tx, scope) for scope in gates)
-            similar = None if any(seen) or not sees_all(actor) else names.near(tx, gate)
-            return ResolvedScopes(tuple(gates), seen, similar, other or any(seen[1:]))
+                gates, is_ambiguous = _destination_scopes(tx, actor, gate, tenant), False
+            in_use = tuple(gate_names.seen(tx, scope) for scope in gates)
+            suggestion = None if any(in_use) or not sees_all(actor) else gate_names.near(tx, gate)
+            return ResolvedScopes(tuple(gates), in_use, suggestion, is_ambiguous or any(in_use[1:]))
 
         return self._ledger.read_sync(query)
 
@@ -69,13 +69,13 @@ class Naming:
         """Return an error, with a suggestion, if the filters contain an unknown name. Use after an empty search."""
         if not sees_all(actor):  # the answer would reveal names outside the actor's scope
             return None
-        wanted = {name: getattr(filters, name) for name in ("destination", "handler", "tenant")}
-        return self._ledger.read_sync(lambda tx: names.unknown(tx, **wanted))
+        filter_names = {name: getattr(filters, name) for name in ("destination", "handler", "tenant")}
+        return self._ledger.read_sync(lambda tx: gate_names.unknown(tx, **filter_names))
 
     @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
     def labels(self, *, actor: str = "library") -> dict[str, str]:
         """Map destination IDs to unique display names, such as ``acme`` or ``acme of tenant one``."""
-        return self._ledger.read_sync(lambda tx: names.labels(tx, tenants_of(actor)))
+        return self._ledger.read_sync(lambda tx: gate_names.labels(tx, tenants_of(actor)))
 
     @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
     def destinations(self, actor: str = "library") -> dict[str, tuple[str, str]]:

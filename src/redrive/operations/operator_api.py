@@ -19,7 +19,7 @@ from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import admission, gate_names
-from redrive.ledger.queries import legacy_cursors as old_cursors
+from redrive.ledger.queries import legacy_cursors
 from redrive.ledger.queries import timeline as timelines
 from redrive.ledger.queries.criteria import DeadLetterFilter, DeliveryFilter
 from redrive.ledger.records import (
@@ -48,9 +48,9 @@ if TYPE_CHECKING:
 
 PAGE = 50
 MAX_PAGE = 1000
-_LATEST = 2**63 - 1
-_HANDLERS = 20
-_NAMED = 20_000
+_MAX_TIMESTAMP = 2**63 - 1
+_MAX_HANDLERS = 20
+_MAX_CANDIDATE_IDS = 20_000
 """Maximum number of candidate IDs per key lookup. A job key has one candidate per handler and tenant."""
 
 
@@ -83,9 +83,9 @@ class Operations:
         from redrive.ledger.queries import search
 
         def query(tx: Tx) -> Page[DeliveryView]:
-            start = old_cursors.read(old_cursors.DELIVERIES, lookup.cursor(tx, actor, after))
+            start = legacy_cursors.read(legacy_cursors.DELIVERIES, lookup.cursor(tx, actor, after))
             return search.search_deliveries(
-                tx, lookup.search_filters(tx, actor, filters or DeliveryFilter()), start, _bounded(limit)
+                tx, lookup.search_filters(tx, actor, filters or DeliveryFilter()), start, _check_page_size(limit)
             )
 
         return self._ledger.read_sync(query)
@@ -109,23 +109,23 @@ class Operations:
         The tag proves that the server issued the cursor. A restricted user can therefore keep paging even after ledger
         retention has deleted the page's last delivery and the record of its tenant.
         """
-        return None if following is None else f"{following}.{self._mark(following)}"
+        return None if following is None else f"{following}.{self._cursor_tag(following)}"
 
     def decode_cursor(self, after: str | None) -> str | None:
         """Return the ``Page.next`` inside a :meth:`cursor`. Raises :class:`InvalidInput` if the tag is invalid."""
         if after is None:
             return None
-        place, _, mark = after.rpartition(".")
+        position, _, tag = after.rpartition(".")
         with suppress(InvalidInput):
-            if mark and mark == self._mark(place):
-                return place
+            if tag and tag == self._cursor_tag(position):
+                return position
         raise InvalidInput("invalid cursor for this search", param="after", hint="pass the previous page's next value")
 
-    def _mark(self, place: str) -> str:
+    def _cursor_tag(self, position: str) -> str:
         """Return the tag for a cursor, or an empty string if its delivery never existed."""
-        raw = from_text("dlv", place.partition(".")[0])
-        rows = self._ledger.read_sync(lambda tx: tx.rows(sql("identity_seen"), (raw,)))
-        return hashlib.sha256(raw + bytes(rows[0][0]) + str(rows[0][1]).encode()).hexdigest()[:16] if rows else ""
+        raw_id = from_text("dlv", position.partition(".")[0])
+        rows = self._ledger.read_sync(lambda tx: tx.rows(sql("identity_seen"), (raw_id,)))
+        return hashlib.sha256(raw_id + bytes(rows[0][0]) + str(rows[0][1]).encode()).hexdigest()[:16] if rows else ""
 
     @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
     def find_by_key(
@@ -142,24 +142,29 @@ class Operations:
             actor: User whose permissions apply.
         """
         keys = [text, *look_alikes(text)]
-        covered = tenants_of(actor) if tenants is None else [lookup.owner(actor, tenant) for tenant in tenants]
+        allowed_tenants = tenants_of(actor) if tenants is None else [lookup.owner(actor, tenant) for tenant in tenants]
 
         def query(tx: Tx) -> list[DeliveryView]:
-            handlers = sorted({row[0] for row in tx.rows(sql("why_handlers"), (_HANDLERS, PAGE))})[:_HANDLERS]
-            whose = covered
-            if whose is None:
-                whose = gate_names.tenants(tx)
-            own = [(tenant, key) for tenant in whose for key in keys]
-            events = [event_id(*one) for one in own]
+            handlers = sorted({row[0] for row in tx.rows(sql("why_handlers"), (_MAX_HANDLERS, PAGE))})[:_MAX_HANDLERS]
+            search_tenants = allowed_tenants
+            if search_tenants is None:
+                search_tenants = gate_names.tenants(tx)
+            tenant_keys = [(tenant, key) for tenant in search_tenants for key in keys]
+            event_ids = [event_id(*tenant_key) for tenant_key in tenant_keys]
             if text.lower().startswith("evt_"):
-                events = [from_text("evt", text)]
-            jobs = islice((delivery_id(handler, *one) for one in own for handler in handlers), _NAMED)
-            known = [row[0] for row in tx.rows(sql("events_among"), (b"".join(events),))]
-            found = [row[0] for one in known for row in tx.rows(sql("event_whole"), (bytes(one), PAGE))]
-            found += [row[0] for row in tx.rows(sql("identities_among"), (b"".join(jobs),))]
-            there = [seq for seq in found[:PAGE] if tx.rows(sql("stands"), (seq,))]
-            views = (timelines.show(tx, seq) for seq in there)
-            return [view for view in views if view.tenant in whose and sees(actor, view.tenant, view.event_type)]
+                event_ids = [from_text("evt", text)]
+            job_ids = islice(
+                (delivery_id(handler, *tenant_key) for tenant_key in tenant_keys for handler in handlers),
+                _MAX_CANDIDATE_IDS,
+            )
+            stored_event_ids = [row[0] for row in tx.rows(sql("events_among"), (b"".join(event_ids),))]
+            seqs = [row[0] for raw_id in stored_event_ids for row in tx.rows(sql("event_whole"), (bytes(raw_id), PAGE))]
+            seqs += [row[0] for row in tx.rows(sql("identities_among"), (b"".join(job_ids),))]
+            existing_seqs = [seq for seq in seqs[:PAGE] if tx.rows(sql("stands"), (seq,))]
+            views = (timelines.show(tx, seq) for seq in existing_seqs)
+            return [
+                view for view in views if view.tenant in search_tenants and sees(actor, view.tenant, view.event_type)
+            ]
 
         return self._ledger.read_sync(query)
 
@@ -186,9 +191,9 @@ class Operations:
             delivery_id: Delivery ID.
             actor: Requesting user. Ledger-wide sequence numbers are hidden from restricted users.
         """
-        counted = sees_all(actor)
+        show_counts = sees_all(actor)
         return self._ledger.read_sync(
-            lambda tx: timelines.timeline(tx, lookup.delivery(tx, actor, delivery_id), counted=counted)
+            lambda tx: timelines.timeline(tx, lookup.delivery(tx, actor, delivery_id), counted=show_counts)
         )
 
     def exceeded_limits(self, delivery_ids: Iterable[str]) -> list[str]:
@@ -197,7 +202,9 @@ class Operations:
         ids = list(delivery_ids)  # a lost connection makes the query run again
 
         def query(tx: Tx) -> list[str]:
-            rows = (row for one in ids for row in tx.rows(sql("transitions"), (timelines.find(tx, one),)))
+            rows = (
+                row for delivery_id in ids for row in tx.rows(sql("transitions"), (timelines.find(tx, delivery_id),))
+            )
             return sorted({admission.flagged_by(row[7]) for row in rows if row[2] == admission.OVER_CEILING})
 
         return self._ledger.read_sync(query)
@@ -282,7 +289,7 @@ class Operations:
         def query(tx: Tx) -> Key | None:
             if tx.rows(statement, (identities(key),)):
                 return None
-            return next((one for one in look_alikes(key) if tx.rows(statement, (identities(one),))), None)
+            return next((variant for variant in look_alikes(key) if tx.rows(statement, (identities(variant),))), None)
 
         return self._ledger.read_sync(query)
 
@@ -320,12 +327,12 @@ class Operations:
 
         def write(tx: Tx, now: int) -> bool:
             seq = lookup.delivery(tx, actor, delivery_id)
-            standing = tx.rows(sql("standing"), (seq,))
-            if not standing:
+            state_rows = tx.rows(sql("standing"), (seq,))
+            if not state_rows:
                 raise NotFound(
                     f"delivery {delivery_id} is no longer on the ledger", param="id", hint=timelines.TOMBSTONE
                 )
-            disposition, generation, fence = standing[0]
+            disposition, generation, fence = state_rows[0]
             if tx.run(sql("cancel_waiting"), (seq,)):
                 entry = (seq, now, "cancelled", generation, fence, None, actor, reason)
                 tx.run(sql("transition_insert"), entry)
@@ -380,9 +387,9 @@ class Operations:
         from redrive.ledger.queries import search
 
         def query(tx: Tx) -> Page[DeadLetterView]:
-            start = old_cursors.read(old_cursors.DEAD_LETTERS, lookup.cursor(tx, actor, after))
+            start = legacy_cursors.read(legacy_cursors.DEAD_LETTERS, lookup.cursor(tx, actor, after))
             return search.search_dead(
-                tx, lookup.search_filters(tx, actor, filters or DeadLetterFilter()), start, _bounded(limit)
+                tx, lookup.search_filters(tx, actor, filters or DeadLetterFilter()), start, _check_page_size(limit)
             )
 
         return self._ledger.read_sync(query)
@@ -432,7 +439,7 @@ class Operations:
         Role.VIEWER,
         "view workers",
         endpoint=get(
-            "/workers", "list_workers", page_key=lambda worker: f"{_LATEST - worker.started_at} {worker.name}"
+            "/workers", "list_workers", page_key=lambda worker: f"{_MAX_TIMESTAMP - worker.started_at} {worker.name}"
         ),
     )
     def workers(self, *, actor: str = "library") -> Sequence[ListedWorker]:
@@ -502,7 +509,7 @@ class Operations:
         return repair_clock(self._ledger, actor, reason)
 
 
-def _bounded(limit: int) -> int:
+def _check_page_size(limit: int) -> int:
     if not 1 <= limit <= MAX_PAGE:
         raise InvalidInput(f"the page size must be 1 to {MAX_PAGE}", param="limit")
     return limit

@@ -24,7 +24,7 @@ from redrive.ledger.queries import timeline as timelines
 from redrive.ledger.records import Count, PauseView, iso
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import in_doubt as doubts
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.history import BY_OPERATOR
 from redrive.ledger.tx import Tx
@@ -102,16 +102,18 @@ class Pausing:
         def write(tx: Tx, now: int) -> PauseView:
             return pauses.resume(tx, now, lookup.gate(tx, actor, gate), actor=actor, reason=reason)
 
-        ended = self._ledger.transact_sync(write, "operator")
+        ended_pause = self._ledger.transact_sync(write, "operator")
         chunks = 0
-        while ended.age == "stop":
-            given = self._ledger.transact_sync(lambda tx, now: pauses.give_back(tx, now, ended.number), "reap")
+        while ended_pause.age == "stop":
+            extension = self._ledger.transact_sync(
+                lambda tx, now: pauses.give_back(tx, now, ended_pause.number), "reap"
+            )
             chunks += 1
             if progress is not None:
                 progress(chunks)
-            if given.done or not given.moved:
+            if extension.done or not extension.moved:
                 break
-        return ended
+        return ended_pause
 
     @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
     def in_doubt(self, gate: Gate, *, actor: str = "library", paused: bool = False) -> Count | None:
@@ -150,7 +152,7 @@ class Pausing:
             actor: User whose permissions apply.
         """
         now = self._ledger.estimate()
-        return self._ledger.read_sync(lambda tx: _in_scope(tx, pauses.board(tx, now), actor, tenant))
+        return self._ledger.read_sync(lambda tx: _filter_visible(tx, pauses.board(tx, now), actor, tenant))
 
     @operation(Role.OPERATOR, "hold deliveries", BY_EVENT_TYPE)
     def hold(self, delivery_id: str, *, reason: str, actor: str = "library", wait_s: float = 0.0) -> None:
@@ -171,21 +173,23 @@ class Pausing:
         target = to_text("dlv", from_text("dlv", delivery_id))
 
         def write(tx: Tx, now: int) -> bool:
-            seq, row = _locked(tx, actor, delivery_id)
+            seq, row = _lock_delivery(tx, actor, delivery_id)
             if row.disposition == Disposition.LEASED:
                 return False
             if row.disposition != Disposition.WAITING:
-                raise _ended(delivery_id, row)
+                raise _already_ended_error(delivery_id, row)
             if row.hold == HoldReason.OPERATOR:
-                raise Conflict(f"delivery {delivery_id} is already held{_by(tx, seq, BY_OPERATOR)}", param="id")
+                raise Conflict(
+                    f"delivery {delivery_id} is already held{_describe_hold(tx, seq, BY_OPERATOR)}", param="id"
+                )
             tx.run(sql("hold_one"), (seq, int(HoldReason.OPERATOR)))
             note(tx, now, seq, "held", row.generation, row.fence, BY_OPERATOR, actor, reason)
             append_audit(tx, now, actor, "delivery.held", target, reason, "waiting", "held")
             return True
 
-        until = time.monotonic() + wait_s
+        deadline = time.monotonic() + wait_s
         while not self._ledger.transact_sync(write, "operator"):
-            if time.monotonic() >= until:
+            if time.monotonic() >= deadline:
                 raise Conflict(
                     f"delivery {delivery_id} is being attempted",
                     param="id",
@@ -214,20 +218,24 @@ class Pausing:
         target = to_text("dlv", from_text("dlv", delivery_id))
 
         def write(tx: Tx, now: int) -> tuple[int, StateRow, bool]:
-            seq, row = _locked(tx, actor, delivery_id)
+            seq, row = _lock_delivery(tx, actor, delivery_id)
             if row.disposition > Disposition.LEASED:
-                raise _ended(delivery_id, row)
+                raise _already_ended_error(delivery_id, row)
             if row.hold == HoldReason.DESTINATION_DISABLED:
-                found = registry.find(tx, row.destination)
-                whose = row.destination if found is None else f"{found.name} --tenant {shlex.quote(found.tenant)}"
+                destination = destinations.find(tx, row.destination)
+                cli_args = (
+                    row.destination
+                    if destination is None
+                    else f"{destination.name} --tenant {shlex.quote(destination.tenant)}"
+                )
                 raise Conflict(
                     f"delivery {delivery_id} is held because its destination is disabled",
                     param="id",
-                    hint=f"enable the destination to remove the hold: redrive destination enable {whose}",
+                    hint=f"enable the destination to remove the hold: redrive destination enable {cli_args}",
                 )
             if row.hold != HoldReason.OPERATOR:
                 raise Conflict(f"delivery {delivery_id} is not held", param="id")
-            disabled = _disabled(tx, row)
+            disabled = _is_destination_disabled(tx, row)
             tx.run(sql("hold_one"), (seq, int(HoldReason.DESTINATION_DISABLED if disabled else HoldReason.NONE)))
             note(tx, now, seq, "released", row.generation, row.fence, BY_OPERATOR, actor, reason)
             if disabled:
@@ -240,31 +248,31 @@ class Pausing:
         if not disabled:
             return True
 
-        def enabled(tx: Tx, now: int) -> bool:
+        def release_if_enabled(tx: Tx, now: int) -> bool:
             """Release the delivery if its destination has just been enabled, since enabling may have missed it."""
-            if _disabled(tx, row):
+            if _is_destination_disabled(tx, row):
                 return False
-            registry.hold_waiting(
+            destinations.hold_waiting(
                 tx, now, row.destination, seq - 1, 1, hold=False, actor="redrive", reason="destination enabled"
             )
             return True
 
-        return self._ledger.transact_sync(enabled, "operator")
+        return self._ledger.transact_sync(release_if_enabled, "operator")
 
 
-def _in_scope(tx: Tx, board: ActivePauses, actor: str, tenant: str | None) -> ActivePauses:
+def _filter_visible(tx: Tx, board: ActivePauses, actor: str, tenant: str | None) -> ActivePauses:
     """Remove the pauses that belong to other tenants. Only unrestricted actors see those of shared scopes."""
-    covered = lookup.tenants(actor, tenant)
-    if not board.pauses or (covered is None and sees_all(actor)):
+    allowed_tenants = lookup.tenants(actor, tenant)
+    if not board.pauses or (allowed_tenants is None and sees_all(actor)):
         return board
     owners = {row.destination_id: row.tenant for row in lookup.visible_destinations(tx, actor, tenant)}
-    tenants = set(owners.values()) if covered is None else covered
+    tenants = set(owners.values()) if allowed_tenants is None else allowed_tenants
     shows_shared = tenant is None and sees_all(actor)
 
     def is_visible(gate: Gate) -> bool:
         if gate.kind is GateKind.TENANT:
             return gate.name in tenants
-        if gate.kind is GateKind.DESTINATION and registry.find(tx, gate.name) is not None:
+        if gate.kind is GateKind.DESTINATION and destinations.find(tx, gate.name) is not None:
             return gate.name in owners
         return gate.kind is GateKind.ALL or shows_shared
 
@@ -272,7 +280,7 @@ def _in_scope(tx: Tx, board: ActivePauses, actor: str, tenant: str | None) -> Ac
     return ActivePauses(tuple(pause for pause in board.pauses if is_visible(pauses.gate_of(pause))), credentials)
 
 
-def _locked(tx: Tx, actor: str, delivery_id: str) -> tuple[int, StateRow]:
+def _lock_delivery(tx: Tx, actor: str, delivery_id: str) -> tuple[int, StateRow]:
     seq = lookup.delivery(tx, actor, delivery_id)
     row = state_of(tx, seq)
     if row is None:
@@ -281,12 +289,12 @@ def _locked(tx: Tx, actor: str, delivery_id: str) -> tuple[int, StateRow]:
     return seq, row
 
 
-def _disabled(tx: Tx, row: StateRow) -> bool:
-    found = registry.find(tx, row.destination) if has_registered_destinations(row.handler) else None
-    return found is not None and not found.enabled
+def _is_destination_disabled(tx: Tx, row: StateRow) -> bool:
+    destination = destinations.find(tx, row.destination) if has_registered_destinations(row.handler) else None
+    return destination is not None and not destination.enabled
 
 
-def _ended(delivery_id: str, row: StateRow) -> Conflict:
+def _already_ended_error(delivery_id: str, row: StateRow) -> Conflict:
     return Conflict(
         f"delivery {delivery_id} has already ended as {Disposition(row.disposition).label}",
         param="id",
@@ -294,7 +302,7 @@ def _ended(delivery_id: str, row: StateRow) -> Conflict:
     )
 
 
-def _by(tx: Tx, seq: int, category: str) -> str:
+def _describe_hold(tx: Tx, seq: int, category: str) -> str:
     entries = [row for row in tx.rows(sql("transitions"), (seq,)) if row[2] == "held" and row[5] == category]
     if not entries:
         return ""

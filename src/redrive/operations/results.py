@@ -70,33 +70,33 @@ class Results:
             NotFound: The job does not exist, is not committed yet or was deleted by ledger retention.
         """
         if self._run_pending is not None:
-            with ThreadPoolExecutor(1) as thread:  # this thread may already have an event loop
-                return thread.submit(asyncio.run, self.wait_async(delivery_id, timeout)).result()
-        for pause in _pauses(timeout):
+            with ThreadPoolExecutor(1) as executor:  # this thread may already have an event loop
+                return executor.submit(asyncio.run, self.wait_async(delivery_id, timeout)).result()
+        for interval_s in _poll_intervals(timeout):
             if self._ledger.peek_sync(partial(_is_finished, delivery_id)):
                 break
-            time.sleep(pause)
-        return self._ledger.read_sync(partial(_value, delivery_id))
+            time.sleep(interval_s)
+        return self._ledger.read_sync(partial(_read_value, delivery_id))
 
     async def wait_async(self, delivery_id: str, timeout: float | timedelta | str | None = None) -> Any:
         """Wait for a job's result without blocking the event loop. See :meth:`wait`."""
-        for pause in _pauses(timeout):
+        for interval_s in _poll_intervals(timeout):
             if await self._ledger.read(partial(_is_finished, delivery_id)):
                 break
             if self._run_pending is not None:
                 await self._run_pending()
                 break
-            await asyncio.sleep(pause)
-        return await self._ledger.read(partial(_value, delivery_id))
+            await asyncio.sleep(interval_s)
+        return await self._ledger.read(partial(_read_value, delivery_id))
 
 
-def _pauses(timeout: float | timedelta | str | None) -> Iterator[float]:
+def _poll_intervals(timeout: float | timedelta | str | None) -> Iterator[float]:
     """Yield growing polling intervals, in seconds, until the timeout has passed."""
     deadline = math.inf if timeout is None else time.monotonic() + duration_us(timeout, "timeout") / 1e6
-    pause = _FIRST_POLL_S
-    while (left := deadline - time.monotonic()) > 0:
-        yield min(pause, left)
-        pause = min(pause * 1.5, _MAX_POLL_S)
+    interval_s = _FIRST_POLL_S
+    while (remaining_s := deadline - time.monotonic()) > 0:
+        yield min(interval_s, remaining_s)
+        interval_s = min(interval_s * 1.5, _MAX_POLL_S)
 
 
 def _is_finished(delivery_id: str, tx: Tx) -> bool:
@@ -104,14 +104,18 @@ def _is_finished(delivery_id: str, tx: Tx) -> bool:
     return not rows or Disposition(rows[0][0]).terminal
 
 
-def _value(delivery_id: str, tx: Tx) -> Any:
+def _read_value(delivery_id: str, tx: Tx) -> Any:
     """Return a successful job's value, or raise the error that explains why there is none."""
     result = read_result(tx, delivery_id)
     hint = f"for details, run: redrive why {delivery_id}"
     if result.state == "dead":
         view = timeline.show(tx, timeline.find(tx, delivery_id))
-        last = timeline.result_text(view.last_category or "-", view.last_status, view.last_error, view.last_location)
-        raise JobFailed(f"job {delivery_id} ({view.handler}) was dead-lettered; last outcome: {last}", hint=hint)
+        last_outcome = timeline.result_text(
+            view.last_category or "-", view.last_status, view.last_error, view.last_location
+        )
+        raise JobFailed(
+            f"job {delivery_id} ({view.handler}) was dead-lettered; last outcome: {last_outcome}", hint=hint
+        )
     if result.state == "cancelled":
         raise JobCancelled(f"job {delivery_id} was cancelled", hint=hint)
     if result.state in ("waiting", "leased"):

@@ -37,18 +37,18 @@ def _disarmed(name: str) -> None:
 
 
 def _arm(spec: str) -> Callable[[str], None]:
-    target, _, rest = spec.partition(":")
-    count, _, action = rest.partition(":")
+    target, _, options = spec.partition(":")
+    count, _, action = options.partition(":")
     if target not in NAMES or action not in ("", "kill", "exit", "stop") or not count.isdecimal():
         raise SystemExit(f"REDRIVE_FAILPOINT={spec!r}: expected NAME:N[:kill|exit|stop], NAME one of {NAMES}")
-    left = int(count)
+    hits_left = int(count)
 
     def armed(name: str) -> None:
-        nonlocal left
+        nonlocal hits_left
         if name != target:
             return
-        left -= 1
-        if left == 0:
+        hits_left -= 1
+        if hits_left == 0:
             if action == "exit":
                 os._exit(97)
             os.kill(os.getpid(), signal.SIGSTOP if action == "stop" else signal.SIGKILL)

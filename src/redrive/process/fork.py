@@ -21,11 +21,11 @@ from redrive.errors import LedgerError
 T = TypeVar("T")
 PATIENCE_S: Final = 10.0
 """Seconds that a fork waits for other threads to leave :data:`GATE`."""
-_LOOK_S: Final = 1.0
+_POLL_S: Final = 1.0
 _CHILD_WAIT_MS: Final = 1000
 """Milliseconds that the parent waits for the child's fork hooks to finish."""
-_left: list[object] = []
-_process = os.getpid()
+_inherited_objects: list[object] = []
+_current_pid = os.getpid()
 
 
 class _Socket(Protocol):
@@ -36,13 +36,13 @@ class _CallbackRegistry:
     """A registry of one callback per object that does not keep the objects alive."""
 
     def __init__(self) -> None:
-        self._known: WeakKeyDictionary[object, Callable[[Any], None]] = WeakKeyDictionary()
+        self._methods: WeakKeyDictionary[object, Callable[[Any], None]] = WeakKeyDictionary()
 
     def add(self, owner: T, method: Callable[[T], None]) -> None:
-        self._known[owner] = method
+        self._methods[owner] = method
 
     def call(self) -> None:
-        for owner, method in list(self._known.items()):
+        for owner, method in list(self._methods.items()):
             method(owner)
 
 
@@ -50,12 +50,12 @@ class ForkLock:
     """A reentrant shared lock that delays forks. Use ``with GATE`` around code that a fork must not interrupt."""
 
     def __init__(self) -> None:
-        self._changed = threading.Condition()  # reentrant, because a signal handler may fork at any point
-        self._inside: dict[int, int] = {}
+        self._condition = threading.Condition()  # reentrant, because a signal handler may fork at any point
+        self._depth_by_thread: dict[int, int] = {}
         """Nesting depth by thread ID."""
-        self._forking: int | None = None
+        self._forking_thread: int | None = None
         """The thread that is about to fork. Other threads cannot enter until it has forked."""
-        self._cut = False
+        self._forked_while_held = False
         """Whether this process was forked after the wait timed out, with another thread still inside."""
         self._ready_pipes: list[tuple[int, int]] = []
         """Pipes that the child closes to signal that its fork hooks have finished."""
@@ -63,34 +63,36 @@ class ForkLock:
         """Callbacks run before a fork, once all other threads have left."""
 
     def __enter__(self) -> None:
-        me = threading.get_ident()
-        with self._changed:
-            while self._forking not in (None, me) and me not in self._inside:
-                self._changed.wait()
-            if self._cut:
+        thread_id = threading.get_ident()
+        with self._condition:
+            while self._forking_thread not in (None, thread_id) and thread_id not in self._depth_by_thread:
+                self._condition.wait()
+            if self._forked_while_held:
                 raise LedgerError(
                     f"this process was forked while another thread used the ledger for over {PATIENCE_S:.0f} s",
                     hint="start the process with subprocess or multiprocessing's spawn or forkserver method",
                 )
-            self._inside[me] = self._inside.get(me, 0) + 1
+            self._depth_by_thread[thread_id] = self._depth_by_thread.get(thread_id, 0) + 1
 
     def __exit__(self, *exc: object) -> None:
-        me = threading.get_ident()
-        with self._changed:
-            depth = self._inside.pop(me) - 1
+        thread_id = threading.get_ident()
+        with self._condition:
+            depth = self._depth_by_thread.pop(thread_id) - 1
             if depth:
-                self._inside[me] = depth
-            elif self._forking is not None:
-                self._changed.notify_all()
+                self._depth_by_thread[thread_id] = depth
+            elif self._forking_thread is not None:
+                self._condition.notify_all()
 
     def close(self) -> None:
         """Before a fork, stop other threads from acquiring this lock and wait for its holders to release it."""
-        me = threading.get_ident()
-        with self._changed:
-            self._changed.wait_for(lambda: self._forking in (None, me))  # a signal handler may fork during a fork
-            self._forking = me
-            alone = self._changed.wait_for(lambda: not self._inside.keys() - {me}, PATIENCE_S)
-        if alone:
+        thread_id = threading.get_ident()
+        with self._condition:
+            self._condition.wait_for(
+                lambda: self._forking_thread in (None, thread_id)
+            )  # a signal handler may fork during a fork
+            self._forking_thread = thread_id
+            others_left = self._condition.wait_for(lambda: not self._depth_by_thread.keys() - {thread_id}, PATIENCE_S)
+        if others_left:
             self.before_forks.call()
         with contextlib.suppress(OSError):  # out of file descriptors: do not wait for the child
             self._ready_pipes.append(os.pipe())
@@ -100,9 +102,9 @@ class ForkLock:
         try:
             self._wait_for_child()
         finally:
-            with self._changed:
-                self._forking = None
-                self._changed.notify_all()
+            with self._condition:
+                self._forking_thread = None
+                self._condition.notify_all()
 
     def _wait_for_child(self) -> None:
         """Wait until the child has acquired the locks for its inherited SQLite connections.
@@ -110,37 +112,39 @@ class ForkLock:
         Until then, closing the parent's last connection would delete the write-ahead log.
         """
         if self._ready_pipes:
-            begun, mine = self._ready_pipes.pop()
-            os.close(mine)
+            read_fd, write_fd = self._ready_pipes.pop()
+            os.close(write_fd)
             try:
-                waiting = select.poll()
-                waiting.register(begun, select.POLLIN)
-                waiting.poll(_CHILD_WAIT_MS)
+                poller = select.poll()
+                poller.register(read_fd, select.POLLIN)
+                poller.poll(_CHILD_WAIT_MS)
             finally:
-                os.close(begun)
+                os.close(read_fd)
 
     def begin_anew(self) -> None:
         """Reset the lock in the child after a fork."""
-        me = threading.get_ident()
-        self._changed = threading.Condition()
-        self._forking = None
-        self._cut = self._cut or bool(self._inside.keys() - {me})
-        self._inside = {me: self._inside[me]} if me in self._inside else {}
+        thread_id = threading.get_ident()
+        self._condition = threading.Condition()
+        self._forking_thread = None
+        self._forked_while_held = self._forked_while_held or bool(self._depth_by_thread.keys() - {thread_id})
+        self._depth_by_thread = (
+            {thread_id: self._depth_by_thread[thread_id]} if thread_id in self._depth_by_thread else {}
+        )
 
     def begun(self) -> None:
         """Signal to the parent that the child's fork hooks have finished."""
         while self._ready_pipes:
-            for end in self._ready_pipes.pop():
-                os.close(end)
+            for fd in self._ready_pipes.pop():
+                os.close(fd)
 
 
 GATE: Final = ForkLock()
-_in_child: Final = _CallbackRegistry()
+_child_callbacks: Final = _CallbackRegistry()
 
 
 def in_child(owner: T, begin_anew: Callable[[T], None]) -> None:
     """Register ``begin_anew(owner)`` to run at the start of each forked child, for as long as ``owner`` exists."""
-    _in_child.add(owner, begin_anew)
+    _child_callbacks.add(owner, begin_anew)
 
 
 def detach(sock: _Socket) -> None:
@@ -149,50 +153,50 @@ def detach(sock: _Socket) -> None:
     The descriptor is redirected to ``/dev/null`` rather than closed, because its owner will close that number later.
     """
     if sock.fileno() >= 0:
-        null = os.open(os.devnull, os.O_RDWR)
-        os.dup2(null, sock.fileno(), inheritable=False)
-        os.close(null)
+        devnull_fd = os.open(os.devnull, os.O_RDWR)
+        os.dup2(devnull_fd, sock.fileno(), inheritable=False)
+        os.close(devnull_fd)
 
 
 def check() -> None:
     """Run the child hooks if the process was forked without Python's knowledge, as some application servers do."""
-    if os.getpid() != _process:
-        _forked()
+    if os.getpid() != _current_pid:
+        _after_fork_in_child()
 
 
 def forked() -> bool:
     """Return whether this process is a forked child."""
-    return _process != _first
+    return _current_pid != _original_pid
 
 
 def leave(*objects: Any) -> None:
     """Keep inherited objects alive, so that the child's garbage collector does not close the parent's resources."""
-    _left.extend(one for one in objects if one is not None)
+    _inherited_objects.extend(obj for obj in objects if obj is not None)
 
 
 def result_of(future: Future[T]) -> T:
     """Wait for a future's result. Raise in a child that a signal handler forked during the wait."""
-    process = os.getpid()
+    pid = os.getpid()
     while True:
         try:
-            return future.result(_LOOK_S)
+            return future.result(_POLL_S)
         except TimeoutError:
             if future.done():
                 raise
-            if os.getpid() != process:
+            if os.getpid() != pid:
                 raise LedgerError(
                     "this process was forked during a ledger operation, whose result only the parent process receives",
                     hint="exit the child process before returning from the signal handler that forked it",
                 ) from None
 
 
-def _forked() -> None:
-    global _process
-    _process = os.getpid()
+def _after_fork_in_child() -> None:
+    global _current_pid
+    _current_pid = os.getpid()
     GATE.begin_anew()
-    _in_child.call()
+    _child_callbacks.call()
     GATE.begun()
 
 
-_first: Final = _process
-os.register_at_fork(before=GATE.close, after_in_parent=GATE.open, after_in_child=_forked)
+_original_pid: Final = _current_pid
+os.register_at_fork(before=GATE.close, after_in_parent=GATE.open, after_in_child=_after_fork_in_child)

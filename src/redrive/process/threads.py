@@ -30,17 +30,17 @@ class _LoopFuture:
         return not self.future.cancelled()
 
     def set_result(self, result: object) -> None:
-        self._in_loop(self.future.set_result, result)
+        self._call_in_loop(self.future.set_result, result)
 
     def set_exception(self, exc: BaseException) -> None:
         if isinstance(exc, StopIteration):  # an asyncio future rejects it, and would never complete
             exc = RuntimeError(repr(exc))
-        self._in_loop(self.future.set_exception, exc)
+        self._call_in_loop(self.future.set_exception, exc)
 
     def cancel(self) -> None:
-        self._in_loop(self.future.cancel, None)
+        self._call_in_loop(self.future.cancel, None)
 
-    def _in_loop(self, method: Callable[[Any], object], value: object) -> None:
+    def _call_in_loop(self, method: Callable[[Any], object], value: object) -> None:
         try:
             self.future.get_loop().call_soon_threadsafe(self._complete, method, value)
         except RuntimeError:  # the event loop is closed
@@ -77,9 +77,9 @@ class DaemonExecutor(ThreadPoolExecutor):
         self._name = name
         self._queue: queue.SimpleQueue[_Item | None] = queue.SimpleQueue()
         self._lock = threading.Lock()
-        self._started: list[threading.Thread] = []
+        self._started_threads: list[threading.Thread] = []
         self._replaced: set[Future[Any]] = set()
-        self._idle = 0
+        self._idle_count = 0
         self._over = False
 
     def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
@@ -104,13 +104,15 @@ class DaemonExecutor(ThreadPoolExecutor):
         with self._lock:
             if self._over:
                 raise RuntimeError("cannot schedule new futures after shutdown")
-            if self._idle:
-                self._idle -= 1
-            elif len(self._started) < self._limit:
+            if self._idle_count:
+                self._idle_count -= 1
+            elif len(self._started_threads) < self._limit:
                 try:
-                    self._started.append(start_thread(self._work, f"{self._name}-{len(self._started) + 1}"))
+                    self._started_threads.append(
+                        start_thread(self._run_thread, f"{self._name}-{len(self._started_threads) + 1}")
+                    )
                 except RuntimeError:
-                    if not self._started:
+                    if not self._started_threads:
                         raise
                     # An existing thread will run the call, as if the pool were full.
             # Queue last, so that the call never runs if this method raises.
@@ -126,22 +128,24 @@ class DaemonExecutor(ThreadPoolExecutor):
                     item = self._queue.get_nowait()
                     if item is not None:
                         item[0].cancel()
-            for _ in self._started:
+            for _ in self._started_threads:
                 self._queue.put(None)
         if wait:
-            for thread in self._started:
+            for thread in self._started_threads:
                 thread.join()
 
     def replace(self, stuck: Future[Any]) -> None:
         """Start a thread in place of the one running ``stuck``, which ends when that call returns."""
         with self._lock, contextlib.suppress(RuntimeError):  # no thread can be started: keep the old one
             if not (self._over or stuck.done()):
-                self._started.append(start_thread(self._work, f"{self._name}-{len(self._started) + 1}"))
+                self._started_threads.append(
+                    start_thread(self._run_thread, f"{self._name}-{len(self._started_threads) + 1}")
+                )
                 self._replaced.add(stuck)
                 self._limit += 1
-                self._idle += self._queue.empty()
+                self._idle_count += self._queue.empty()
 
-    def _work(self) -> None:
+    def _run_thread(self) -> None:
         while (item := self._queue.get()) is not None:
             future, function = item
             if future.set_running_or_notify_cancel():
@@ -157,11 +161,11 @@ class DaemonExecutor(ThreadPoolExecutor):
             with self._lock:
                 if future in self._replaced and not self._over:
                     self._replaced.remove(future)
-                    self._started.remove(threading.current_thread())
+                    self._started_threads.remove(threading.current_thread())
                     self._limit -= 1
                     return
                 if self._queue.empty():
-                    self._idle += 1
+                    self._idle_count += 1
             del future
 
 
@@ -179,9 +183,9 @@ class LoopThreads(DaemonExecutor):
         """Wait up to ``patience_s`` seconds for the threads, then cancel calls that have not started."""
         super().shutdown(wait=False, cancel_futures=cancel_futures)
         if wait:
-            end = time.monotonic() + self.patience_s
-            for thread in self._started:
-                thread.join(max(0.0, end - time.monotonic()))
+            deadline = time.monotonic() + self.patience_s
+            for thread in self._started_threads:
+                thread.join(max(0.0, deadline - time.monotonic()))
             super().shutdown(wait=False, cancel_futures=True)
 
 

@@ -48,7 +48,7 @@ class Hooks:
             function: A generator function ``(specs)`` that yields once. Before yielding, it can replace items of the
                 ``JobSpec`` list, or raise to reject the call. The ``yield`` evaluates to the list of jobs.
         """
-        _add(self.registered.enqueue, function, "specs", yields=True)
+        _register(self.registered.enqueue, function, "specs", yields=True)
         return function
 
     def around_job(self, function: JobMiddleware) -> JobMiddleware:
@@ -58,7 +58,7 @@ class Hooks:
             function: A generator function ``(context, payload)`` that yields once. The handler runs at the ``yield``.
                 An exception before it fails the attempt. After it, only a signal such as ``Retry`` changes the outcome.
         """
-        _add(self.registered.job, function, "context", "payload", yields=True)
+        _register(self.registered.job, function, "context", "payload", yields=True)
         return function
 
     def on_dead_letter(self, function: DeadLetterHook) -> DeadLetterHook:
@@ -67,7 +67,7 @@ class Hooks:
         Args:
             function: A sync or async function that takes a ``DeadLetterView``. Exceptions are logged.
         """
-        _add(self.registered.dead_letter, function, "letter")
+        _register(self.registered.dead_letter, function, "letter")
         return function
 
     def on_worker_start(self, function: WorkerHook) -> WorkerHook:
@@ -76,7 +76,7 @@ class Hooks:
         Args:
             function: A sync or async function without arguments. If it raises, the worker does not start.
         """
-        _add(self.registered.start, function)
+        _register(self.registered.start, function)
         return function
 
     def on_worker_stop(self, function: WorkerHook) -> WorkerHook:
@@ -85,11 +85,11 @@ class Hooks:
         Args:
             function: A sync or async function without arguments. Exceptions are logged.
         """
-        _add(self.registered.stop, function)
+        _register(self.registered.stop, function)
         return function
 
 
-def _add(functions: list[Hook], function: Hook, *parameters: str, yields: bool = False) -> None:
+def _register(functions: list[Hook], function: Hook, *parameters: str, yields: bool = False) -> None:
     expected = "a generator function (def, with one yield)" if yields else "a function without a yield"
     error = ConfigError(f"{name_of(function)} must be {expected} that accepts ({', '.join(parameters)})")
     if inspect.isgeneratorfunction(function) != yields or inspect.isasyncgenfunction(function):

@@ -72,7 +72,7 @@ def prepare(
     name = spec.handler
     tenant, scope, destination, key = spec.tenant, spec.scope, spec.destination, spec.key
     are_strings = type(name) is type(tenant) is type(destination) is str and (scope is None or type(scope) is str)
-    (_check_known_names if are_strings else _check_names)(name, tenant, scope, destination)
+    (_check_names_cached if are_strings else _check_names)(name, tenant, scope, destination)
     if name == WEBHOOK:
         raise InvalidInput("webhooks are published, not enqueued", param="handler", hint="use publish()")
     if known is None and not allow_unknown:
@@ -81,7 +81,7 @@ def prepare(
             param="handler",
             hint="register it, or pass allow_unknown=True and a policy if another application executes it",
         )
-    policy = _policy(spec, known)
+    policy = _resolve_policy(spec, known)
     if isinstance(spec.priority, bool) or spec.priority not in (0, 1, 2, 3):
         raise InvalidInput("priority must be 0, 1, 2 or 3", param="priority")
     if spec.delay is not None and spec.at is not None:
@@ -108,16 +108,16 @@ def prepare(
         CURRENT if known is None else known.write_version,
         int(spec.priority),
         0 if spec.delay is None else duration_us(spec.delay, "delay"),
-        None if spec.at is None else _at(spec.at, clock),
+        None if spec.at is None else _parse_due_time(spec.at, clock),
         _NOT_HELD,
         identity.key_text(key),
     )
     if spec.if_pending is not None or spec.debounce is not None or spec.max_wait is not None:
-        delivery = _mergeable(spec, delivery)
+        delivery = _apply_merge_options(spec, delivery)
     return delivery if known is None or known.admit is None else known.admit(delivery)
 
 
-def _mergeable(spec: JobSpec, delivery: NewDelivery) -> NewDelivery:
+def _apply_merge_options(spec: JobSpec, delivery: NewDelivery) -> NewDelivery:
     """Apply ``if_pending`` or ``debounce``. The key then names a series of jobs, each of which has a random ID."""
     if spec.key is UNIQUE:
         raise InvalidInput("if_pending and debounce require a key", param="key", hint="pass a key such as a user ID")
@@ -163,31 +163,31 @@ def _check_names(handler: object, tenant: object, scope: object, destination: ob
         check_label(destination, "destination")
 
 
-_check_known_names = lru_cache(maxsize=16_384)(_check_names)
+_check_names_cached = lru_cache(maxsize=16_384)(_check_names)
 """Cached validation, since most jobs use the same few names. Only valid strings are cached."""
 
 
-def _policy(spec: JobSpec, known: JobHandler | None) -> Policy:
+def _resolve_policy(spec: JobSpec, handler: JobHandler | None) -> Policy:
     policy = spec.policy
     if policy is None:
-        if known is None:
+        if handler is None:
             # Only the handler's application knows its policy. A default here would silently override it.
             raise InvalidInput(
                 f"this application does not know the policy of handler {spec.handler!r}",
                 param="policy",
                 hint="pass a retry policy, for example policy=Policy() for the defaults",
             )
-        return known.policy
+        return handler.policy
     if not isinstance(policy, Policy):
         raise InvalidInput(f"policy must be a Policy, not {type(policy).__name__}", param="policy")
-    if known is not None and known.confirm is None and policy.on_unknown is OnUnknown.CONFIRM:
+    if handler is not None and handler.confirm is None and policy.on_unknown is OnUnknown.CONFIRM:
         raise InvalidInput(
             f"unknown = confirm needs a confirm function, and handler {spec.handler!r} has none", param="policy"
         )
     return policy
 
 
-def _at(at: datetime, clock: Callable[[], int]) -> int:
+def _parse_due_time(at: datetime, clock: Callable[[], int]) -> int:
     due = utc_us(at, "at")
     if due - clock() > TEN_YEARS:
         raise InvalidInput("at is more than ten years in the future", param="at")

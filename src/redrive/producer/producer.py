@@ -53,18 +53,20 @@ def _webhooks() -> ModuleType:
     return publish
 
 
-def _traced(order: WriteRequest[T], results: T, begun_ns: int) -> T:
+def _emit_spans(request: WriteRequest[T], results: T, started_ns: int) -> T:
     """Emit a span for each new delivery and return ``results`` unchanged."""
     if tracing.active is not None:
-        answers: Any = results
-        if isinstance(order, EnqueueRequest):
-            made = [(item.handler, one) for item, one in zip(order.items, answers, strict=True)]
+        result_list: Any = results
+        if isinstance(request, EnqueueRequest):
+            named_results = [(item.handler, result) for item, result in zip(request.items, result_list, strict=True)]
         else:
-            events = order.events if isinstance(order, PublishRequest) else ()
-            made = [
-                (event.event_type, one) for event, all_ in zip(events, answers, strict=True) for one in all_.deliveries
+            events = request.events if isinstance(request, PublishRequest) else ()
+            named_results = [
+                (event.event_type, result)
+                for event, published in zip(events, result_list, strict=True)
+                for result in published.deliveries
             ]
-        tracing.active.accepted(made, begun_ns)
+        tracing.active.accepted(named_results, started_ns)
     return results
 
 
@@ -107,13 +109,13 @@ class Producer:
         self._clock = clock
         self._ledger: Ledger | None = None
         self._close_within_s: float | None = None
-        self._opening = threading.Lock()
+        self._open_lock = threading.Lock()
         self._fan_out: Any = None
         fork.in_child(self, type(self)._begin_anew)
 
     def _begin_anew(self) -> None:
         """Reset state in a forked child. Rejection counts stay with the parent."""
-        self._opening = threading.Lock()
+        self._open_lock = threading.Lock()
         self.rejections = RejectionCounter()
         opening.begin_anew(self.place)
         if self.producer == self._process_name:
@@ -129,9 +131,9 @@ class Producer:
             producer: Caller name to record for enqueues.
         """
         _ = self.ledger
-        other = copy.copy(self)
-        other.path, other.producer = check_slug(path, "path"), check_label(producer, "producer")
-        return other
+        clone = copy.copy(self)
+        clone.path, clone.producer = check_slug(path, "path"), check_label(producer, "producer")
+        return clone
 
     @property
     def hooks(self) -> Hooks:
@@ -165,10 +167,10 @@ class Producer:
         A relative SQLite path is resolved against the working directory.
         """
         self.close()
-        place = opening.located(self._url)
-        steps = opening.create(place, self.environment, self._clock)
-        self._place, self._in_use = place, True
-        return [step.label for step in steps]
+        resolved_url = opening.located(self._url)
+        migrations = opening.create(resolved_url, self.environment, self._clock)
+        self._place, self._in_use = resolved_url, True
+        return [migration.label for migration in migrations]
 
     @property
     def ledger(self) -> Ledger:
@@ -177,12 +179,12 @@ class Producer:
         ledger = self._ledger
         if ledger is None:
             # Prevent two threads from both opening it, and a fork from interrupting its imports.
-            with fork.GATE, self._opening:
+            with fork.GATE, self._open_lock:
                 ledger = self._ledger
                 if ledger is None:
-                    place = self.place
-                    ledger = self._ledger = opening.open_ledger(place, self.environment, self._clock)
-                    self._place, self._in_use = place, True
+                    resolved_url = self.place
+                    ledger = self._ledger = opening.open_ledger(resolved_url, self.environment, self._clock)
+                    self._place, self._in_use = resolved_url, True
         return ledger
 
     def close(self) -> None:
@@ -317,14 +319,17 @@ class Producer:
     def _enqueue(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> list[Job]:
         specs = list(specs)
         if connection is None and len(specs) >= LARGE_BATCH:
-            begun, batch = time.time_ns(), LargeBatch(specs, lambda part: self._job_order(part, allow_unknown, None))
+            started_ns, batch = (
+                time.time_ns(),
+                LargeBatch(specs, lambda part: self._job_request(part, allow_unknown, None)),
+            )
             if batch.store(self.ledger):
                 if not batch.duplicates and tracing.active is None:
                     return batch.created
-                order = EnqueueRequest(self.path, self.producer, batch.items)
-                return jobs_of(order.items, _traced(order, batch.results(), begun))
-        order = self._job_order(specs, allow_unknown, connection)
-        return jobs_of(order.items, self._take(order, connection))
+                request = EnqueueRequest(self.path, self.producer, batch.items)
+                return jobs_of(request.items, _emit_spans(request, batch.results(), started_ns))
+        request = self._job_request(specs, allow_unknown, connection)
+        return jobs_of(request.items, self._submit(request, connection))
 
     async def enqueue_async(self, handler: str, payload: Any = None, **arguments: Any) -> Job:
         """Enqueue a job without blocking the event loop.
@@ -347,23 +352,23 @@ class Producer:
         return jobs
 
     async def _enqueue_async(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> list[Job]:
-        order = self._job_order(specs, allow_unknown, connection)
-        return jobs_of(order.items, await self._take_async(order, connection))
+        request = self._job_request(specs, allow_unknown, connection)
+        return jobs_of(request.items, await self._submit_async(request, connection))
 
-    def _job_order(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
-        clock, limit, known = self._clock or wall_us, self.max_payload_bytes, self._known_handlers
+    def _job_request(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> EnqueueRequest:
+        clock, max_bytes, handlers = self._clock or wall_us, self.max_payload_bytes, self._known_handlers
         items = self.rejections.count_error(
-            lambda: [prepare(spec, known.get(spec.handler), allow_unknown, limit, clock) for spec in specs]
+            lambda: [prepare(spec, handlers.get(spec.handler), allow_unknown, max_bytes, clock) for spec in specs]
         )
-        if (running := running_job()) is not None:
-            parent = from_text("dlv", running.delivery_id)
+        if (parent_job := running_job()) is not None:
+            parent = from_text("dlv", parent_job.delivery_id)
             items = [item._replace(parent=parent) for item in items]
-        kind = MergingEnqueueRequest if any(item.merge for item in items) else EnqueueRequest
-        return kind(self._path_of(connection), self.producer, items)
+        request_type = MergingEnqueueRequest if any(item.merge for item in items) else EnqueueRequest
+        return request_type(self._path_of(connection), self.producer, items)
 
     def accept(self, items: Sequence[NewDelivery]) -> list[Job]:
         """Enqueue deliveries prepared by redrive itself, bypassing queue depth limits."""
-        return jobs_of(items, self._take(EnqueueRequest(ENGINES_PATH, self.producer, items), None))
+        return jobs_of(items, self._submit(EnqueueRequest(ENGINES_PATH, self.producer, items), None))
 
     # Publish.
 
@@ -418,14 +423,14 @@ class Producer:
         Returns:
             One result per event, in order.
         """
-        order = self._event_order(events, connection)
-        return publications_of(order.events, self._take(order, connection))
+        request = self._event_request(events, connection)
+        return publications_of(request.events, self._submit(request, connection))
 
     def publish_system_event(self, event_type: str, payload: Any, event_id: Any, tenant: str) -> Publication:
         """Publish one of redrive's own events, bypassing queue depth limits."""
         event = _webhooks().Event(event_type, payload, tuple(event_id), tenant)
-        order = replace(self._event_order([event], None), path=ENGINES_PATH)
-        return publications_of(order.events, self._take(order, None))[0]
+        request = replace(self._event_request([event], None), path=ENGINES_PATH)
+        return publications_of(request.events, self._submit(request, None))[0]
 
     async def publish_async(
         self, event_type: str, payload: Any, *, connection: Any = None, **arguments: Any
@@ -436,10 +441,10 @@ class Producer:
 
     async def publish_many_async(self, events: Iterable[Event], *, connection: Any = None) -> list[Publication]:
         """Publish several events atomically without blocking the event loop. See :meth:`publish_many`."""
-        order = self._event_order(events, connection)
-        return publications_of(order.events, await self._take_async(order, connection))
+        request = self._event_request(events, connection)
+        return publications_of(request.events, await self._submit_async(request, connection))
 
-    def _event_order(self, events: Iterable[Event], connection: Any) -> PublishRequest:
+    def _event_request(self, events: Iterable[Event], connection: Any) -> PublishRequest:
         publish = _webhooks()
         fan_out = self._fan_out = self._fan_out or publish.fanning_out(publish.FanOut())
         prepared = self.rejections.count_error(
@@ -455,32 +460,34 @@ class Producer:
         key = ("redrive", "corrected", view.id)
         if view.event_type is None:
             spec = JobSpec(view.handler, payload, key, view.tenant, view.scope, view.destination, policy=policy)
-            jobs = self._job_order([spec], True, None)
-            same = [item._replace(envelope_version=view.envelope_version) for item in jobs.items]
-            return replace(jobs, path=ENGINES_PATH, items=same)
+            job_request = self._job_request([spec], True, None)
+            versioned_items = [item._replace(envelope_version=view.envelope_version) for item in job_request.items]
+            return replace(job_request, path=ENGINES_PATH, items=versioned_items)
         event = _webhooks().Event(view.event_type, payload, key, view.tenant, view.scope, view.content_type)
-        order = self._event_order([event], None)
-        only = [each._replace(destination=view.destination) for each in order.events]
-        return replace(order, path=ENGINES_PATH, events=only)
+        request = self._event_request([event], None)
+        targeted_events = [new_event._replace(destination=view.destination) for new_event in request.events]
+        return replace(request, path=ENGINES_PATH, events=targeted_events)
 
     # Writing to the ledger.
 
-    def _take(self, order: WriteRequest[T], connection: Any) -> T:
-        begun = time.time_ns()
+    def _submit(self, request: WriteRequest[T], connection: Any) -> T:
+        started_ns = time.time_ns()
         with self.rejections:
             if connection is not None:
-                return _traced(order, self.rejections.count_refusal(self.ledger.take_in(connection, order)), begun)
+                return _emit_spans(
+                    request, self.rejections.count_refusal(self.ledger.take_in(connection, request)), started_ns
+                )
             with self.rejections.handed_over() as counts:
-                return _traced(order, self.ledger.take(order, counts), begun)
+                return _emit_spans(request, self.ledger.take(request, counts), started_ns)
 
-    async def _take_async(self, order: WriteRequest[T], connection: Any) -> T:
-        begun = time.time_ns()
+    async def _submit_async(self, request: WriteRequest[T], connection: Any) -> T:
+        started_ns = time.time_ns()
         with self.rejections:
             if connection is not None:
-                results = self.rejections.count_refusal(await self.ledger.take_in_async(connection, order))
-                return _traced(order, results, begun)
+                results = self.rejections.count_refusal(await self.ledger.take_in_async(connection, request))
+                return _emit_spans(request, results, started_ns)
             with self.rejections.handed_over() as counts:
-                return _traced(order, await self.ledger.take_async(order, counts), begun)
+                return _emit_spans(request, await self.ledger.take_async(request, counts), started_ns)
 
     def _path_of(self, connection: Any) -> str:
         return self.path if connection is None else "connection"

@@ -49,7 +49,7 @@ class Publication:
 
 def created_jobs(deliveries: Sequence[NewDelivery | EnqueueResult]) -> list[Job]:
     """Return the results of enqueuing deliveries that are all new."""
-    return [Job(identity.to_text("dlv", one.delivery_id), True, "waiting") for one in deliveries]
+    return [Job(identity.to_text("dlv", delivery.delivery_id), True, "waiting") for delivery in deliveries]
 
 
 def jobs_of(items: Sequence[NewDelivery], results: Sequence[EnqueueResult]) -> list[Job]:
@@ -65,11 +65,11 @@ def jobs_of(items: Sequence[NewDelivery], results: Sequence[EnqueueResult]) -> l
             param="key",
             hint="nothing was enqueued; use a new key for a changed payload",
         )
-    _check_room(results, "enqueued")
-    return [_job(result) for result in results]
+    _check_queue_depth(results, "enqueued")
+    return [_to_job(result) for result in results]
 
 
-def _job(result: EnqueueResult) -> Job:
+def _to_job(result: EnqueueResult) -> Job:
     delivery_id = identity.to_text("dlv", result.delivery_id)
     if not isinstance(result, MatchedJob):
         return Job(delivery_id, result.decided is AcceptResult.CREATED, "waiting")
@@ -87,7 +87,7 @@ def publications_of(events: Sequence[EventToInsert], results: Sequence[PublishRe
                 param="event_id",
                 hint="nothing was published; use a new event ID for a changed event",
             )
-    _check_room(results, "published")
+    _check_queue_depth(results, "published")
     return [
         Publication(
             identity.to_text("evt", result.event_id),
@@ -98,7 +98,7 @@ def publications_of(events: Sequence[EventToInsert], results: Sequence[PublishRe
     ]
 
 
-def _check_room(results: Sequence[EnqueueResult | PublishResult], done: str) -> None:
+def _check_queue_depth(results: Sequence[EnqueueResult | PublishResult], verb: str) -> None:
     refusal = next((result.refusal for result in results if result.refusal is not None), None)
     if refusal is not None:
-        raise too_much(refusal, done)
+        raise too_much(refusal, verb)

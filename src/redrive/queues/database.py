@@ -12,14 +12,14 @@ from typing import Final
 
 from redrive.domain.ports import ClaimResult, Granted, LaneDemand, WorkLedger, unheard
 
-_FIRST_LOOK_S: Final = 0.002
-_LAST_LOOK_S: Final = 0.025
-_FLOOR_S: Final = 0.025
+_MIN_POLL_S: Final = 0.002
+_MAX_POLL_S: Final = 0.025
+_MIN_WAIT_S: Final = 0.025
 """Seconds before claiming again when due deliveries could not be claimed. Each claim is a write transaction."""
-_SOLO_S: Final = 0.25
-_CLOSED_S: Final = 1.0
+_ISOLATED_POLL_S: Final = 0.25
+_BLOCKED_POLL_S: Final = 1.0
 """Maximum seconds between claims for blocked deliveries, in case an operator lifts the limit early."""
-_SPREAD_S: Final = 0.25
+_MAX_JITTER_S: Final = 0.25
 """Maximum jitter in seconds after a long block ends, so that workers do not all claim at once."""
 
 
@@ -33,21 +33,21 @@ class DatabaseMechanism:
         self._ledger = ledger
         self._random = random
         self._hint = asyncio.Event()
-        self._look = asyncio.Event()
+        self._wakeup = asyncio.Event()
         self._stamp = ledger.stamp()
-        self._nothing_until: int | None = None
+        self._empty_claim_at: int | None = None
         """Ledger time of the last claim if it was empty or had to skip deliveries, otherwise None."""
         self._last = ClaimResult([], [])
         self._solo = False
-        self._fed_at = ledger.estimate()
+        self._last_leased_at = ledger.estimate()
         """Ledger time of the last claim that returned leases."""
-        self._late_s = 0.0
+        self._jitter_s = 0.0
         """Jitter in seconds added to the end of a block. Zero for short waits."""
 
     def hint(self) -> None:
         """Wake :meth:`wait` because work may be available. Call this in the event loop's thread."""
         self._hint.set()
-        self._look.set()
+        self._wakeup.set()
 
     async def receive(
         self,
@@ -63,15 +63,15 @@ class DatabaseMechanism:
         """Claim up to ``wants`` deliveries. Their leases and attempt counts are committed before this returns."""
         self._hint.clear()
         self._solo = solo
-        asked = self._ledger.estimate()
+        requested_at = self._ledger.estimate()
         claimed = await self._ledger.claim(worker, routes, wants, lease_us, solo=solo, without=without, granted=granted)
         if claimed.leases:
-            self._fed_at = asked
+            self._last_leased_at = requested_at
         if claimed.look_at is not None and claimed.look_at != self._last.look_at:
-            waits_s = (claimed.look_at - self._fed_at) / 1e6
-            self._late_s = self._random() * min(waits_s / 50, _SPREAD_S) if waits_s > _CLOSED_S else 0.0
+            wait_s = (claimed.look_at - self._last_leased_at) / 1e6
+            self._jitter_s = self._random() * min(wait_s / 50, _MAX_JITTER_S) if wait_s > _BLOCKED_POLL_S else 0.0
         self._last = claimed
-        self._nothing_until = None if claimed.leases and not (claimed.closed or claimed.solo) else asked
+        self._empty_claim_at = None if claimed.leases and not (claimed.closed or claimed.solo) else requested_at
         return claimed
 
     async def wait(self, routes: Sequence[tuple[str, int]], timeout_s: float) -> None:
@@ -82,45 +82,45 @@ class DatabaseMechanism:
         be claimed (expired but not yet reaped) are ignored for the first 25 ms.
         """
         loop = asyncio.get_running_loop()
-        floor = loop.time() + _FLOOR_S
-        limit = max(floor, loop.time() + timeout_s)
-        end = min(limit, await self._due(routes, floor))
-        look = _FIRST_LOOK_S
+        earliest = loop.time() + _MIN_WAIT_S
+        deadline = max(earliest, loop.time() + timeout_s)
+        wake_at = min(deadline, await self._next_wake_time(routes, earliest))
+        poll_s = _MIN_POLL_S
         while not self._hint.is_set():
-            left = end - loop.time()
-            if left <= 0:
+            remaining_s = wake_at - loop.time()
+            if remaining_s <= 0:
                 return
-            timer = loop.call_later(min(look, left), self._look.set)
-            await self._look.wait()
+            timer = loop.call_later(min(poll_s, remaining_s), self._wakeup.set)
+            await self._wakeup.wait()
             timer.cancel()
-            self._look.clear()
+            self._wakeup.clear()
             stamp = self._ledger.stamp()
             if stamp != self._stamp and not self._hint.is_set():
                 self._stamp = stamp
-                end = min(limit, await self._due(routes, floor))
-            look = min(look * 1.5, _LAST_LOOK_S)
+                wake_at = min(deadline, await self._next_wake_time(routes, earliest))
+            poll_s = min(poll_s * 1.5, _MAX_POLL_S)
 
-    async def _due(self, routes: Sequence[tuple[str, int]], floor: float) -> float:
+    async def _next_wake_time(self, routes: Sequence[tuple[str, int]], earliest: float) -> float:
         """Return the event loop time at which a delivery is next due or unblocked, or infinity if there is none."""
-        last, seen = self._last, self._nothing_until
+        last_claim, empty_claim_at = self._last, self._empty_claim_at
         if self._solo:
             # An isolated worker cannot claim ordinary deliveries, so their due times are irrelevant.
-            return floor - _FLOOR_S + _SOLO_S
-        if (last.closed or last.solo) and seen is not None:
+            return earliest - _MIN_WAIT_S + _ISOLATED_POLL_S
+        if (last_claim.closed or last_claim.solo) and empty_claim_at is not None:
             # Deliveries due at the last claim are blocked, but newer ones may not be.
-            due = await self._ledger.next_due(routes, seen)
-            moments = [floor - _FLOOR_S + _CLOSED_S]
-            if due is not None:
-                moments.append(self._at(due))
-            if last.look_at is not None:
-                moments.append(self._at(last.look_at) + self._late_s)
-            return min(moments)
-        due = await self._ledger.next_due(routes)
-        if due is None:
+            due_at = await self._ledger.next_due(routes, empty_claim_at)
+            wake_times = [earliest - _MIN_WAIT_S + _BLOCKED_POLL_S]
+            if due_at is not None:
+                wake_times.append(self._at(due_at))
+            if last_claim.look_at is not None:
+                wake_times.append(self._at(last_claim.look_at) + self._jitter_s)
+            return min(wake_times)
+        due_at = await self._ledger.next_due(routes)
+        if due_at is None:
             return float("inf")
-        stuck = seen is not None and due <= seen
-        return max(self._at(due), floor) if stuck else self._at(due)
+        is_stuck = empty_claim_at is not None and due_at <= empty_claim_at
+        return max(self._at(due_at), earliest) if is_stuck else self._at(due_at)
 
-    def _at(self, moment: int) -> float:
+    def _at(self, ledger_time: int) -> float:
         """Convert ledger time to event loop time."""
-        return asyncio.get_running_loop().time() + (moment - self._ledger.estimate()) / 1e6
+        return asyncio.get_running_loop().time() + (ledger_time - self._ledger.estimate()) / 1e6

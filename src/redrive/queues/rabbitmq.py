@@ -29,13 +29,13 @@ class RabbitMqTickets:
         self._connecting = asyncio.Lock()
 
     async def send(self, count: int) -> None:
-        session = await self._connected()
+        session = await self._ensure_session()
         await session.declare(self._queue)
         for _ in range(count):
             session.channel.basic_publish("", self._queue, TICKET)
 
     async def take(self, timeout_s: int) -> bool:
-        session = await self._connected()
+        session = await self._ensure_session()
         if not await session.declare(self._queue) and not timeout_s:
             return False
         channel = session.channel
@@ -61,7 +61,7 @@ class RabbitMqTickets:
         return is_ticket
 
     async def depth(self) -> int:
-        session = await self._connected()
+        session = await self._ensure_session()
         try:
             return await session.declare(self._queue, passive=True)
         except ChannelClosedByBroker as exc:
@@ -74,7 +74,7 @@ class RabbitMqTickets:
             self._session.fail(ConnectionError("the connection was closed"))
             await self._session.closed.wait()
 
-    async def _connected(self) -> _Session:
+    async def _ensure_session(self) -> _Session:
         async with self._connecting:
             if self._session is None or self._session.failure.done():
                 self._session = _Session()
@@ -92,12 +92,12 @@ class _Session:
         self._connection: Any = None
 
     async def open(self, parameters: Any) -> None:
-        def closed(connection: Any, error: BaseException) -> None:
+        def on_close(connection: Any, error: BaseException) -> None:
             _resolve(self.failure, error)
             self.closed.set()
 
         def connect(callback: Callable[[Any], None]) -> None:
-            self._connection = AsyncioConnection(parameters, callback, closed, closed, asyncio.get_running_loop())
+            self._connection = AsyncioConnection(parameters, callback, on_close, on_close, asyncio.get_running_loop())
 
         await self._call(connect)
         self.channel = await self._call(lambda callback: self._connection.channel(on_open_callback=callback))

@@ -21,7 +21,7 @@ LAG_S: Final = 60.0
 """Seconds that a sent ticket may be missing from the depth that SQS reports."""
 _COUNTING_SHARE: Final = 0.05
 _MAX_TOP_UP_S: Final = 10.0
-_STAMP_S: Final = 0.025
+_POLL_S: Final = 0.025
 
 
 class Relay:
@@ -46,16 +46,16 @@ class Relay:
         self._claim_locally = claim_locally
         self._hint = asyncio.Event()
         self._stamp: int | None = None
-        self._look_at: float = 0
+        self._next_poll_at: float = 0
         """Ledger time of the next look, unless the ledger changes first."""
-        self._oldest: int | None = None
+        self._oldest_due_at: int | None = None
         """Due time of the oldest due delivery at the last look."""
-        self._announced = self._announced_until = -1
+        self._announced_due_at = self._announced_until = -1
         """Due time of the last delivery that was given a ticket, and the ledger time of that look."""
         self._announced_at = self._top_up_at = -math.inf
         self._is_blocked = False
         """Whether limits prevented the whole backlog from starting at the last count."""
-        self._lagging = LaggingDepth()
+        self._lagging_depth = LaggingDepth()
 
     def hint(self) -> None:
         """Look at the ledger as soon as possible. Call this in the event loop's thread."""
@@ -64,40 +64,42 @@ class Relay:
     async def step(self) -> None:
         """Wait for a change in the ledger or for a due time, then send the tickets that are needed."""
         await self._wait()
-        oldest = await self._ledger.next_due(self._routes)
+        oldest_due_at = await self._ledger.next_due(self._routes)
         now = self._ledger.estimate()
-        if oldest is None or oldest > now:
-            self._oldest, self._is_blocked, self._lagging = None, False, LaggingDepth()
-            self._look_at = math.inf if oldest is None else oldest
+        if oldest_due_at is None or oldest_due_at > now:
+            self._oldest_due_at, self._is_blocked, self._lagging_depth = None, False, LaggingDepth()
+            self._next_poll_at = math.inf if oldest_due_at is None else oldest_due_at
             return
-        previous, self._oldest = self._oldest, oldest
-        is_backlog = now - oldest >= BACKLOG_US
+        previous_due_at, self._oldest_due_at = self._oldest_due_at, oldest_due_at
+        is_backlog = now - oldest_due_at >= BACKLOG_US
         if is_backlog and time.monotonic() >= self._top_up_at:
             self._announced_until = now
             await self._top_up()
             return
         # A slow transaction can commit a delivery whose due time is before the last look.
-        is_new = previous is None or (oldest not in (previous, self._announced) and not is_backlog)
-        following = oldest if is_new else await self._ledger.next_due(self._routes, self._announced_until)
-        if following is not None and following <= now:
-            self._announced, self._announced_until = following, now
+        is_new = previous_due_at is None or (
+            oldest_due_at not in (previous_due_at, self._announced_due_at) and not is_backlog
+        )
+        next_due_at = oldest_due_at if is_new else await self._ledger.next_due(self._routes, self._announced_until)
+        if next_due_at is not None and next_due_at <= now:
+            self._announced_due_at, self._announced_until = next_due_at, now
             if is_new or self._is_blocked or not self._queue.depth_lags:
                 await self._announce(is_new)
         else:
-            self._look_at = min(following or math.inf, now + BACKLOG_US // 2)
+            self._next_poll_at = min(next_due_at or math.inf, now + BACKLOG_US // 2)
         if is_backlog:
-            await asyncio.sleep(_STAMP_S)  # busy workers change the ledger constantly
+            await asyncio.sleep(_POLL_S)  # busy workers change the ledger constantly
 
     async def _wait(self) -> None:
         while not self._hint.is_set() and self._stamp == self._ledger.stamp():
-            left_s = (self._look_at - self._ledger.estimate()) / 1e6
-            if left_s <= 0:
+            remaining_s = (self._next_poll_at - self._ledger.estimate()) / 1e6
+            if remaining_s <= 0:
                 break
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(min(left_s, _STAMP_S)):
+                async with asyncio.timeout(min(remaining_s, _POLL_S)):
                     await self._hint.wait()
         self._hint.clear()
-        self._stamp, self._look_at = self._ledger.stamp(), 0
+        self._stamp, self._next_poll_at = self._ledger.stamp(), 0
 
     async def _announce(self, is_new: bool) -> None:
         """Send one ticket, unless one is waiting."""
@@ -108,7 +110,7 @@ class Relay:
 
     async def _top_up(self) -> None:
         """Raise the queue's depth to the number of workers that the backlog could occupy."""
-        began = time.monotonic()
+        started_at = time.monotonic()
         try:
             count, oldest = await self._ledger.read(
                 lambda tx: startable(tx, self._ledger.estimate(), self._routes, MAX_DEPTH * self._slots)
@@ -116,13 +118,17 @@ class Relay:
         finally:
             self._claim_locally()
         now = time.monotonic()
-        self._top_up_at = now + min(max(TOP_UP_S, (now - began) / _COUNTING_SHARE), _MAX_TOP_UP_S)
+        self._top_up_at = now + min(max(TOP_UP_S, (now - started_at) / _COUNTING_SHARE), _MAX_TOP_UP_S)
         self._is_blocked = not count
         if not count:
-            self._lagging = LaggingDepth()
+            self._lagging_depth = LaggingDepth()
             return
-        wanted, depth = math.ceil(count / self._slots), await self._queue.depth()
-        missing = self._lagging.missing(wanted, depth, oldest, now) if self._queue.depth_lags else wanted - depth
+        target_depth, depth = math.ceil(count / self._slots), await self._queue.depth()
+        missing = (
+            self._lagging_depth.missing(target_depth, depth, oldest, now)
+            if self._queue.depth_lags
+            else target_depth - depth
+        )
         if missing > 0:
             await self._queue.send(missing)
 
@@ -132,7 +138,7 @@ class LaggingDepth:
 
     def __init__(self) -> None:
         self._sent: list[tuple[float, int]] = []
-        self._oldest: int | None = None
+        self._oldest_due_at: int | None = None
         self._backoff_s = self._retry_at = 0.0
 
     def missing(self, wanted: int, depth: int, oldest: int | None, now: float) -> int:
@@ -143,8 +149,8 @@ class LaggingDepth:
         """
         self._sent = [(at, count) for at, count in self._sent if at > now - LAG_S]
         missing = max(0, wanted - max(depth, sum(count for _, count in self._sent)))
-        if oldest != self._oldest:
-            self._oldest, self._backoff_s, self._retry_at = oldest, 2 * TOP_UP_S, now + 2 * TOP_UP_S
+        if oldest != self._oldest_due_at:
+            self._oldest_due_at, self._backoff_s, self._retry_at = oldest, 2 * TOP_UP_S, now + 2 * TOP_UP_S
         elif now >= self._retry_at and depth < MAX_DEPTH:
             self._backoff_s = min(4 * self._backoff_s, LAG_S)
             self._retry_at = now + self._backoff_s

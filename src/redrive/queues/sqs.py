@@ -15,8 +15,8 @@ from redrive.domain.ports import TICKET, NotATicket
 from redrive.errors import ConfigError
 from redrive.process.threads import to_daemon_thread
 
-_BATCH: Final = 10
-_DEPTH: Final = "ApproximateNumberOfMessages"
+_BATCH_SIZE: Final = 10
+_DEPTH_ATTRIBUTE: Final = "ApproximateNumberOfMessages"
 _VISIBILITY_S: Final = 1
 """Short, because the long poll of a worker that has exited can still receive a ticket."""
 
@@ -43,8 +43,8 @@ class SqsTickets:
 
     async def send(self, count: int) -> None:
         entries = [{"Id": str(number), "MessageBody": TICKET} for number in range(count)]
-        for start in range(0, count, _BATCH):
-            response = await self._call("send_message_batch", Entries=entries[start : start + _BATCH])
+        for start in range(0, count, _BATCH_SIZE):
+            response = await self._call("send_message_batch", Entries=entries[start : start + _BATCH_SIZE])
             if failed := response.get("Failed"):
                 raise ConnectionError(f"SQS rejected a ticket with {failed[0]['Code']}")
 
@@ -61,8 +61,8 @@ class SqsTickets:
         return True
 
     async def depth(self) -> int:
-        response = await self._call("get_queue_attributes", AttributeNames=[_DEPTH])
-        return int(response["Attributes"][_DEPTH])
+        response = await self._call("get_queue_attributes", AttributeNames=[_DEPTH_ATTRIBUTE])
+        return int(response["Attributes"][_DEPTH_ATTRIBUTE])
 
     async def close(self) -> None:
         self._client.close()

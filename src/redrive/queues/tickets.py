@@ -19,9 +19,9 @@ from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
 from redrive.queues.database import DatabaseMechanism
 
-_TAKE_S: Final = 20
+_RECEIVE_TIMEOUT_S: Final = 20
 """Seconds per request for a ticket. This is the longest wait that SQS allows."""
-_PASS_ON_S: Final = 0.25
+_HANDOFF_TIMEOUT_S: Final = 0.25
 """Seconds in which a worker must claim before its ticket goes to another worker."""
 _RETRY_S: Final = 1.0
 _log = logging.getLogger("redrive.worker")
@@ -31,11 +31,11 @@ def subscribe(ledger: Ledger, wake: Callable[[], None]) -> Callable[[], None]:
     """Call ``wake`` in the running event loop when there may be new work. Return a function that unsubscribes."""
     loop = asyncio.get_running_loop()
 
-    def notified() -> None:
+    def on_notify() -> None:
         with contextlib.suppress(RuntimeError):  # the loop has closed
             loop.call_soon_threadsafe(wake)
 
-    return ledger.subscribe(notified)
+    return ledger.subscribe(on_notify)
 
 
 class TicketMechanism(DatabaseMechanism):
@@ -50,7 +50,7 @@ class TicketMechanism(DatabaseMechanism):
         self._subscribe = partial(subscribe, ledger, self.hint)
         self._queue = queue
         self._temporary = temporary
-        self._has_room = asyncio.Event()
+        self._has_free_slot = asyncio.Event()
         self._claim_was_full: asyncio.Future[bool] | None = None
         """Set while a ticket waits for the worker's next claim."""
         self._empty_claims = 0
@@ -61,10 +61,10 @@ class TicketMechanism(DatabaseMechanism):
     @property
     def idle_s(self) -> float:
         """Seconds since the mechanism last needed the ledger."""
-        return 0.0 if self._polls or not self._has_room.is_set() else time.monotonic() - self._claimed_at
+        return 0.0 if self._is_polling or not self._has_free_slot.is_set() else time.monotonic() - self._claimed_at
 
     @property
-    def _polls(self) -> bool:
+    def _is_polling(self) -> bool:
         return self._temporary or self._is_broker_down or self._solo or self._last.solo
 
     async def receive(
@@ -85,9 +85,9 @@ class TicketMechanism(DatabaseMechanism):
 
     async def wait(self, routes: Sequence[tuple[str, int]], timeout_s: float) -> None:
         """Return on a ticket, on a hint, or when a limit reopens. ``timeout_s`` applies only while polling."""
-        self._has_room.set()
+        self._has_free_slot.set()
         try:
-            if self._polls:
+            if self._is_polling:
                 await super().wait(routes, timeout_s)
                 return
             # Workers that keep losing the race for a rate limit's tokens stop competing for them.
@@ -97,25 +97,25 @@ class TicketMechanism(DatabaseMechanism):
                 async with asyncio.timeout_at(None if opens_at is None else self._at(opens_at) + 0.001):
                     await self._hint.wait()
         finally:
-            self._has_room.clear()
+            self._has_free_slot.clear()
 
     async def consume(self) -> None:
         """Take tickets until cancelled, asking for the next one only when the worker has a free slot."""
         while True:
             try:
-                if await self._queue.take(_TAKE_S):
+                if await self._queue.take(_RECEIVE_TIMEOUT_S):
                     await self._use_ticket()
             except RedriveError as exc:
                 _log.warning("polling the ledger until the broker recovers: %s", exc)
                 await self._poll_until_recovery()
                 _log.warning("the ticket queue has recovered")
-            await self._has_room.wait()
+            await self._has_free_slot.wait()
 
     async def _use_ticket(self) -> None:
         """Wake the worker, and send another ticket if it may have left due work behind."""
         was_full = self._claim_was_full = asyncio.Future[bool]()
         self.hint()
-        await asyncio.wait({was_full}, timeout=_PASS_ON_S)
+        await asyncio.wait({was_full}, timeout=_HANDOFF_TIMEOUT_S)
         is_unused, self._claim_was_full = self._claim_was_full is not None, None
         self.ticket_taken.set()
         if (is_unused or await was_full) and not self._temporary:

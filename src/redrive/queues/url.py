@@ -16,7 +16,7 @@ _KINDS: Final = {
     **dict.fromkeys(("amqp", "amqps"), "rabbitmq"),
     **dict.fromkeys(("http", "https"), "sqs"),
 }
-_FORMS: Final = (
+_URL_FORMS_HINT: Final = (
     "use database, redis://HOST/0, amqp://USER:PASSWORD@HOST/VHOST or https://sqs.REGION.amazonaws.com/ACCOUNT/QUEUE, "
     "and percent-encode special characters in the password"
 )
@@ -45,29 +45,31 @@ class BrokerUrl:
             is_valid = False
         # An "@" after the host means that an unescaped character split the password.
         if not is_valid or parts.fragment or "@" in parts.path + parts.query:
-            raise _invalid("is not a valid broker URL")
+            raise _invalid_url_error("is not a valid broker URL")
         kind = _KINDS[parts.scheme]
         options = dict(parse_qsl(parts.query, keep_blank_values=True))
         queue = options.pop("queue", None)
         if queue is not None and not re.fullmatch(r"[\w.:-]{1,200}", queue, re.ASCII):
-            raise _invalid("has an invalid queue name", "use 1 to 200 letters, digits and the characters . : _ -")
+            raise _invalid_url_error(
+                "has an invalid queue name", "use 1 to 200 letters, digits and the characters . : _ -"
+            )
         if kind == "redis" and not re.fullmatch(r"/?[0-9]*", parts.path):
-            raise _invalid("has a path that is not a Redis database number", "name the list with ?queue=NAME")
+            raise _invalid_url_error("has a path that is not a Redis database number", "name the list with ?queue=NAME")
         if kind == "sqs" and parts.path.endswith(".fifo"):
-            raise _invalid("names a FIFO queue", "use a standard SQS queue")
+            raise _invalid_url_error("names a FIFO queue", "use a standard SQS queue")
         if kind == "sqs" and (parts.query or "@" in parts.netloc or not re.fullmatch(r"(/[\w-]+){2,}", parts.path)):
-            raise _invalid("is not an SQS queue URL")
+            raise _invalid_url_error("is not an SQS queue URL")
         address = parts._replace(scheme=parts.scheme.replace("valkey", "redis"), query=urlencode(options))
         if kind == "rabbitmq" and parts.path == "//":  # Celery's spelling of the default virtual host
             address = address._replace(path="/%2F")
-        shown = parts._replace(netloc=parts.netloc.rpartition("@")[2], query=f"queue={queue}" if queue else "")
-        return cls(kind, address.geturl(), queue, shown.geturl())
+        redacted_parts = parts._replace(netloc=parts.netloc.rpartition("@")[2], query=f"queue={queue}" if queue else "")
+        return cls(kind, address.geturl(), queue, redacted_parts.geturl())
 
 
 def check_mechanism(value: object) -> str:
     """Return a valid ``mechanism`` setting unchanged, or raise :class:`ConfigError`."""
     if not isinstance(value, str):
-        raise _invalid("must be a string")
+        raise _invalid_url_error("must be a string")
     if value != DATABASE:
         BrokerUrl.parse(value)
     return value
@@ -78,5 +80,5 @@ def redacted(mechanism: str) -> str:
     return mechanism if mechanism == DATABASE else BrokerUrl.parse(mechanism).where
 
 
-def _invalid(problem: str, hint: str = _FORMS) -> ConfigError:
+def _invalid_url_error(problem: str, hint: str = _URL_FORMS_HINT) -> ConfigError:
     return ConfigError(f"mechanism {problem}", param="mechanism", hint=hint)

@@ -42,7 +42,7 @@ PRUNE_EVERY: Final = 100
 PRUNED: Final = 1000
 """Maximum number of expired IDs deleted at a time."""
 
-_CREATING: Final = 0x72656472_696E626F
+_CREATE_LOCK_KEY: Final = 0x72656472_696E626F
 """PostgreSQL advisory lock for creating the table. `IF NOT EXISTS` alone can fail when run concurrently."""
 _DIALECTS: Final[dict[str, Any]] = {"postgresql": postgresql, "sqlite": sqlite}
 
@@ -81,7 +81,7 @@ class Inbox:
                 hint="the default of 365 days covers redrive's retries and later replays",
             )
         self._clock = clock
-        self._added = itertools.count()
+        self._insert_counter = itertools.count()
         self.table = Table(
             TABLE,
             MetaData() if metadata is None else metadata,
@@ -111,15 +111,15 @@ class Inbox:
                 param="message_id",
                 hint="pass the id of the message returned by verify()",
             )
-        vendor, execute = _opened(connection)
+        vendor, execute = _executor_for(connection)
         now = int(self._clock())
         forget_at = None if self._keep_s is None else now + self._keep_s
-        row = _DIALECTS[vendor].insert(self.table).values(id=self._prefix + message_id, forget_at=forget_at)
-        with _table_explained():
-            new = execute(row.on_conflict_do_nothing()) == 1
-            if new and next(self._added) % PRUNE_EVERY == 0:
+        insert = _DIALECTS[vendor].insert(self.table).values(id=self._prefix + message_id, forget_at=forget_at)
+        with _explain_missing_table():
+            is_new = execute(insert.on_conflict_do_nothing()) == 1
+            if is_new and next(self._insert_counter) % PRUNE_EVERY == 0:
                 execute(self._expired(vendor, now, PRUNED))
-        return new
+        return is_new
 
     def prune(self, connection: Any, limit: int = PRUNED) -> int:
         """Delete expired message IDs and return the number deleted. :meth:`record_if_new` also does this periodically.
@@ -128,8 +128,8 @@ class Inbox:
             connection: Connection or session with an open transaction.
             limit: Maximum number of IDs to delete. Defaults to 1,000.
         """
-        vendor, execute = _opened(connection)
-        with _table_explained():
+        vendor, execute = _executor_for(connection)
+        with _explain_missing_table():
             return execute(self._expired(vendor, int(self._clock()), limit))
 
     def create(self, connection: Any) -> None:
@@ -140,24 +140,24 @@ class Inbox:
                 param="connection",
                 hint='add "redrive.receiver.django" to INSTALLED_APPS, and run `manage.py migrate`',
             )
-        connection = _sqlalchemy(connection)
+        connection = _sqlalchemy_connection(connection)
         if connection.dialect.name == "postgresql":
-            connection.execute(select(func.pg_advisory_xact_lock(_CREATING)))
+            connection.execute(select(func.pg_advisory_xact_lock(_CREATE_LOCK_KEY)))
         connection.execute(CreateTable(self.table, if_not_exists=True))
         for index in self.table.indexes:
             connection.execute(CreateIndex(index, if_not_exists=True))
 
     async def record_if_new_async(self, connection: Any, message_id: str) -> bool:
         """Run :meth:`record_if_new` on a SQLAlchemy ``AsyncConnection`` or ``AsyncSession``."""
-        return await _in_async(connection, lambda sync: self.record_if_new(sync, message_id))
+        return await _run_sync(connection, lambda sync: self.record_if_new(sync, message_id))
 
     async def prune_async(self, connection: Any, limit: int = PRUNED) -> int:
         """Run :meth:`prune` on a SQLAlchemy ``AsyncConnection`` or ``AsyncSession``."""
-        return await _in_async(connection, lambda sync: self.prune(sync, limit))
+        return await _run_sync(connection, lambda sync: self.prune(sync, limit))
 
     async def create_async(self, connection: Any) -> None:
         """Run :meth:`create` on a SQLAlchemy ``AsyncConnection`` or ``AsyncSession``."""
-        await _in_async(connection, self.create)
+        await _run_sync(connection, self.create)
 
     def _expired(self, vendor: str, now: int, limit: int) -> Delete:
         """Build a DELETE for the oldest expired IDs that uses the index and skips locked rows."""
@@ -168,21 +168,23 @@ class Inbox:
         return delete(self.table).where(column.id.in_(oldest))
 
 
-def _opened(connection: Any) -> tuple[str, Callable[[Any], int]]:
+def _executor_for(connection: Any) -> tuple[str, Callable[[Any], int]]:
     """Return the database vendor and a function that executes a statement and returns its row count."""
     if _is_django(connection):
-        check_django(connection, _known(connection.vendor))
+        check_django(connection, _check_vendor(connection.vendor))
         return connection.vendor, lambda statement: _execute_by_django(connection, statement)
-    connection = _sqlalchemy(connection)
+    connection = _sqlalchemy_connection(connection)
     options = {"preserve_rowcount": True}
-    return connection.dialect.name, lambda it: int(connection.execute(it, execution_options=options).rowcount)
+    return connection.dialect.name, lambda statement: int(
+        connection.execute(statement, execution_options=options).rowcount
+    )
 
 
 def _is_django(connection: Any) -> bool:
     return is_of("django", kinds_of(connection)) and hasattr(connection, "vendor")
 
 
-def _known(vendor: str) -> str:
+def _check_vendor(vendor: str) -> str:
     if vendor not in _DIALECTS:
         raise InvalidInput(f"the inbox works on PostgreSQL and SQLite, not on {vendor}", param="connection")
     return vendor
@@ -195,7 +197,7 @@ def _execute_by_django(connection: Any, statement: Any) -> int:
         return int(cursor.rowcount)
 
 
-def _sqlalchemy(connection: Any) -> Any:
+def _sqlalchemy_connection(connection: Any) -> Any:
     """Return the underlying SQLAlchemy connection, after checking that it is not in autocommit mode."""
     connection = session_of(connection)
     if hasattr(connection, "run_sync"):
@@ -208,21 +210,21 @@ def _sqlalchemy(connection: Any) -> Any:
             param="connection",
             hint="pass a SQLAlchemy connection or session, as in `with engine.begin() as connection:`, or Django's",
         )
-    vendor = _known(connection.dialect.name)
+    vendor = _check_vendor(connection.dialect.name)
     if not connection.in_transaction():
         connection.begin()  # some drivers only report their commit mode after the transaction begins
     driver = connection.connection
-    alone = (
+    is_autocommit = (
         sqlite_autocommits(driver.driver_connection)
         if vendor == "sqlite"
         else postgres_autocommits(driver.dbapi_connection)
     )
-    if alone:
+    if is_autocommit:
         raise no_transaction("use a transactional connection; autocommit would record the ID even if processing fails")
     return connection
 
 
-async def _in_async(connection: Any, work: Callable[[Any], T]) -> T:
+async def _run_sync(connection: Any, work: Callable[[Any], T]) -> T:
     connection = session_of(connection)
     if not hasattr(connection, "run_sync"):
         raise not_async()
@@ -231,7 +233,7 @@ async def _in_async(connection: Any, work: Callable[[Any], T]) -> T:
 
 
 @contextmanager
-def _table_explained() -> Iterator[None]:
+def _explain_missing_table() -> Iterator[None]:
     """Add setup instructions to the error raised when the inbox table is missing."""
     try:
         yield

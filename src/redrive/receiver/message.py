@@ -18,9 +18,9 @@ from redrive.webhooks.signing import HMAC_PREFIX, TOLERANCE_S, SignatureInvalid,
 DUPLICATE: Final[Mapping[str, str]] = {DUPLICATE_HEADER.title(): "true"}
 """Response header that reports a duplicate message. Send it with the same status as the original response."""
 
-_RELEVANT: Final = frozenset((*signing.HEADERS, "content-length", "redrive-event-id", "redrive-event-type"))
-_LENGTH: Final = re.compile(r"[0-9]{1,15}")
-_RAW_BODY: Final = "pass the raw body; for example request.get_data(), await request.body() or request.body"
+_RELEVANT_HEADERS: Final = frozenset((*signing.HEADERS, "content-length", "redrive-event-id", "redrive-event-type"))
+_LENGTH_PATTERN: Final = re.compile(r"[0-9]{1,15}")
+_RAW_BODY_HINT: Final = "pass the raw body; for example request.get_data(), await request.body() or request.body"
 
 
 class HasItems(Protocol):
@@ -74,22 +74,27 @@ def verify(
         SignatureInvalid: Verification failed. Respond with 401.
         InvalidInput: A key or argument of yours is invalid. Respond with 500, so that the sender retries.
     """
-    known = [key.strip() if isinstance(key, str) else key for key in _each(keys)]
-    found, raw = _relevant_headers(headers), _raw(body)
+    key_list = [key.strip() if isinstance(key, str) else key for key in _as_list(keys)]
+    header_values, raw_body = _relevant_headers(headers), _body_bytes(body)
     try:
         signing.verify(
-            known, found, raw, now=time.time() if now is None else now, tolerance_s=tolerance_s, endpoint_id=endpoint_id
+            key_list,
+            header_values,
+            raw_body,
+            now=time.time() if now is None else now,
+            tolerance_s=tolerance_s,
+            endpoint_id=endpoint_id,
         )
-    except SignatureInvalid as refused:
-        if refused.reason != "no_match":
+    except SignatureInvalid as error:
+        if error.reason != "no_match":
             raise
-        raise _mismatch(known, found, raw, endpoint_id) from None
+        raise _mismatch_error(key_list, header_values, raw_body, endpoint_id) from None
     return Message(
-        found["webhook-id"],
-        int(found["webhook-timestamp"]),
-        raw,
-        found.get("redrive-event-id"),
-        found.get("redrive-event-type"),
+        header_values["webhook-id"],
+        int(header_values["webhook-timestamp"]),
+        raw_body,
+        header_values.get("redrive-event-id"),
+        header_values.get("redrive-event-type"),
     )
 
 
@@ -102,35 +107,37 @@ def sign(secret: str, body: bytes | str, *, message_id: str | None = None, now: 
         message_id: Value of ``webhook-id``. Defaults to a new random ID.
         now: Unix time in seconds. Defaults to the current time.
     """
-    known, sent_at = message_id or f"msg_{uuid4().hex}", int(time.time() if now is None else now)
-    signature = Signer([secret.strip()]).sign(known, sent_at, _raw(body))
-    return dict(zip(signing.HEADERS, (known, str(sent_at), signature), strict=True))
+    webhook_id, sent_at = message_id or f"msg_{uuid4().hex}", int(time.time() if now is None else now)
+    signature = Signer([secret.strip()]).sign(webhook_id, sent_at, _body_bytes(body))
+    return dict(zip(signing.HEADERS, (webhook_id, str(sent_at), signature), strict=True))
 
 
-def _each(keys: Any) -> list[Any]:
-    several = isinstance(keys, Iterable) and not isinstance(keys, (str, bytes))
-    return list(keys) if several else [keys]
+def _as_list(keys: Any) -> list[Any]:
+    is_collection = isinstance(keys, Iterable) and not isinstance(keys, (str, bytes))
+    return list(keys) if is_collection else [keys]
 
 
 def _relevant_headers(headers: Any) -> dict[str, str]:
     """Extract the request headers that webhook verification reads, keyed by lower-case name."""
     try:
-        pairs = [(_name(name), value) for name, value in (headers.items() if hasattr(headers, "items") else headers)]
-        return {name: _text(value) for name, value in pairs if name in _RELEVANT}
+        pairs = [
+            (_header_name(name), value) for name, value in (headers.items() if hasattr(headers, "items") else headers)
+        ]
+        return {name: _to_text(value) for name, value in pairs if name in _RELEVANT_HEADERS}
     except (TypeError, ValueError):
         raise InvalidInput(
             "headers must be a mapping of names to text, or pairs", param="headers", hint="pass request.headers"
         ) from None
 
 
-def _name(name: Any) -> str:
-    text = _text(name)
+def _header_name(name: Any) -> str:
+    text = _to_text(name)
     if text.startswith("HTTP_") or text == "CONTENT_LENGTH":  # WSGI environ keys
         text = text.removeprefix("HTTP_").replace("_", "-")
     return text.lower()
 
 
-def _text(value: Any) -> str:
+def _to_text(value: Any) -> str:
     if isinstance(value, bytes):
         return value.decode("latin-1")
     if not isinstance(value, str):
@@ -138,30 +145,32 @@ def _text(value: Any) -> str:
     return value
 
 
-def _raw(body: Any) -> bytes:
+def _body_bytes(body: Any) -> bytes:
     if isinstance(body, str):
         return body.encode("utf-8", "replace")
     if not isinstance(body, (bytes, bytearray, memoryview)):
-        raise InvalidInput(f"the body must be bytes, not {type(body).__name__}", param="body", hint=_RAW_BODY)
+        raise InvalidInput(f"the body must be bytes, not {type(body).__name__}", param="body", hint=_RAW_BODY_HINT)
     return bytes(body)
 
 
-def _mismatch(
+def _mismatch_error(
     keys: Sequence[str], headers: Mapping[str, str], body: bytes, endpoint_id: str | None
 ) -> SignatureInvalid:
     """Build an error that explains the most likely cause of a signature mismatch."""
     length = headers.get("content-length", "")
-    if _LENGTH.fullmatch(length) and int(length) != len(body):
-        said = f"the body was altered: it has {len(body)} bytes, but Content-Length is {int(length)}"
-        return SignatureInvalid("no_match", said, hint=_RAW_BODY)
-    by_key = "v1a" if endpoint_id is None else "v2a"
-    verified = {"v1" if key.startswith(HMAC_PREFIX) else by_key for key in keys}
-    offered = {one.partition(",")[0] for one in headers["webhook-signature"].split(" ")} & {"v1", "v1a", "v2a"}
-    if offered and not offered & verified:
-        said = (
-            f"the signatures are {' and '.join(sorted(offered))}, and the keys verify {' and '.join(sorted(verified))}"
-        )
+    if _LENGTH_PATTERN.fullmatch(length) and int(length) != len(body):
+        message = f"the body was altered: it has {len(body)} bytes, but Content-Length is {int(length)}"
+        return SignatureInvalid("no_match", message, hint=_RAW_BODY_HINT)
+    public_key_scheme = "v1a" if endpoint_id is None else "v2a"
+    key_schemes = {"v1" if key.startswith(HMAC_PREFIX) else public_key_scheme for key in keys}
+    signature_schemes = {signature.partition(",")[0] for signature in headers["webhook-signature"].split(" ")} & {
+        "v1",
+        "v1a",
+        "v2a",
+    }
+    if signature_schemes and not signature_schemes & key_schemes:
+        message = f"the signatures are {' and '.join(sorted(signature_schemes))}, and the keys verify {' and '.join(sorted(key_schemes))}"
         hint = "a whsec_ secret verifies v1; a whpk_ key verifies v2a with endpoint_id, and v1a without"
-        return SignatureInvalid("no_match", said, hint=hint)
-    said = "no signature matches: the secret is wrong or the body was altered"
-    return SignatureInvalid("no_match", said, hint=_RAW_BODY)
+        return SignatureInvalid("no_match", message, hint=hint)
+    message = "no signature matches: the secret is wrong or the body was altered"
+    return SignatureInvalid("no_match", message, hint=_RAW_BODY_HINT)

@@ -27,10 +27,10 @@ def check_mended(returning: int, unmended: Callable[[], Sequence[str]]) -> None:
     This stops a script from replaying the same failures repeatedly. ``returning`` is the number of such deliveries. If
     there are any, ``unmended`` is called to list the unchanged destinations.
     """
-    if returning and (same := unmended()):
+    if returning and (unchanged := unmended()):
         raise Conflict(
             f"{returning:,} of these deliveries failed again in an earlier replay, and there is no evidence that "
-            f"{', '.join(same)} has changed since",
+            f"{', '.join(unchanged)} has changed since",
             param="attended",
             hint="confirm the replay at a terminal or in the console, or verify the fix first with: "
             "redrive destination test NAME",

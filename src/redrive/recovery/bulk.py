@@ -112,14 +112,14 @@ class Bulk:
             )
         return _BulkRun(self._ledger, deliveries, actor, reason=reason).report(seen)
 
-    def _rate(self, given: Rate | str | None, actor: str) -> Rate:
-        rate = Rate.parse(given) if isinstance(given, str) else given or RATE
-        ceiling = self._rules.ceiling(role_of(actor))
-        if ceiling is None or rate.interval_ns >= ceiling.rate.interval_ns:
+    def _rate(self, requested_rate: Rate | str | None, actor: str) -> Rate:
+        rate = Rate.parse(requested_rate) if isinstance(requested_rate, str) else requested_rate or RATE
+        role_limit = self._rules.ceiling(role_of(actor))
+        if role_limit is None or rate.interval_ns >= role_limit.rate.interval_ns:
             return rate
-        if given is None:
-            return ceiling.rate
-        raise Forbidden(f"the maximum retry rate for {role_of(actor).person} is {ceiling.rate}", param="rate")
+        if requested_rate is None:
+            return role_limit.rate
+        raise Forbidden(f"the maximum retry rate for {role_of(actor).person} is {role_limit.rate}", param="rate")
 
 
 @dataclass(slots=True)
@@ -147,9 +147,13 @@ class _BulkRun:
         self._next_slot_ns = self._as_of = 0
         self._ids = None if isinstance(self._deliveries, DeliveryFilter) else set(self._deliveries)
 
-    def report(self, seen: BulkReport | None = None) -> BulkReport:
+    def report(self, preview: BulkReport | None = None) -> BulkReport:
         """Process every batch and return the totals."""
-        as_of = seen.selected_at if seen else self._ledger.read_sync(lambda tx: ledger_now(tx, self._ledger.estimate()))
+        as_of = (
+            preview.selected_at
+            if preview
+            else self._ledger.read_sync(lambda tx: ledger_now(tx, self._ledger.estimate()))
+        )
         self._as_of = as_of
         destinations, skipped, breakers, sample = Counter[str](), Counter[str](), set[str](), list[str]()
         tenants, running, last_attempt = Counter[str](), 0, 0
@@ -195,7 +199,7 @@ class _BulkRun:
     def _batches(self, as_of: int) -> Iterator[_Batch]:
         for seqs in batches(self._ledger, self._deliveries, self._actor, as_of):
             if self._reason is None:
-                yield self._ledger.read_sync(partial(self._decide, now=as_of, seqs=seqs))
+                yield self._ledger.read_sync(partial(self._plan_batch, now=as_of, seqs=seqs))
                 continue
             batch, contended = self._ledger.transact_sync(partial(self._change_unlocked, seqs=seqs))
             yield batch
@@ -212,18 +216,18 @@ class _BulkRun:
         return self._change(tx, now, [seq])
 
     def _change(self, tx: Tx, now: int, seqs: Sequence[int]) -> _Batch:
-        batch = self._decide(tx, now, seqs)
+        batch = self._plan_batch(tx, now, seqs)
         if not batch.changed:
             return batch
-        facts = {"deliveries": len(batch.changed), "selection": describe(self._deliveries)}
+        details = {"deliveries": len(batch.changed), "selection": describe(self._deliveries)}
         if self._rate:
             reschedule(tx, now, batch.due_times, actor=self._actor, reason=self._reason)
-            action, facts["rate"] = "deliveries.retried", str(self._rate)
+            action, details["rate"] = "deliveries.retried", str(self._rate)
         else:
             self._cancel(tx, now, batch.changed)
             action = "deliveries.cancelled"
         target = batch.changed[0].id if len(batch.changed) == 1 else "deliveries"
-        append_audit(tx, now, self._actor, action, target, self._reason, None, json.dumps(facts))
+        append_audit(tx, now, self._actor, action, target, self._reason, None, json.dumps(details))
         return batch
 
     def _cancel(self, tx: Tx, now: int, rows: Sequence[BulkCandidate]) -> None:
@@ -231,29 +235,32 @@ class _BulkRun:
             (Disposition.WAITING, "cancel_waiting", "cancelled"),
             (Disposition.LEASED, "cancel_request", "cancel_requested"),
         ):
-            if part := [row for row in rows if row.disposition == state]:
-                tx.many(sql(statement), [(row.seq,) for row in part])
-                by = (None, str(self._actor), self._reason)
+            if matching_rows := [row for row in rows if row.disposition == state]:
+                tx.many(sql(statement), [(row.seq,) for row in matching_rows])
+                audit_columns = (None, str(self._actor), self._reason)
                 tx.many(
-                    sql("transition_insert"), [(row.seq, now, kind, row.generation, row.fence, *by) for row in part]
+                    sql("transition_insert"),
+                    [(row.seq, now, kind, row.generation, row.fence, *audit_columns) for row in matching_rows],
                 )
 
-    def _decide(self, tx: Tx, now: int, seqs: Sequence[int]) -> _Batch:
+    def _plan_batch(self, tx: Tx, now: int, seqs: Sequence[int]) -> _Batch:
         rows = [row for row in load(tx, seqs, self._actor) if self._was_selected(row)]
         batch = _Batch(max(self._next_slot_ns, now * 1000))
         if sees_all(self._actor):
             batch.skipped["finished"] = len(seqs) - len(rows)  # deleted by ledger retention
         scopes = _scope_lookup(tx, now)
         for row in rows:
-            skip: str | None
+            skip_reason: str | None
             if row.disposition > Disposition.LEASED:
-                skip = "dead" if row.disposition == Disposition.DEAD else "finished"
+                skip_reason = "dead" if row.disposition == Disposition.DEAD else "finished"
             elif self._rate:
-                skip = self._schedule(batch, row, scopes(row.handler, row.destination, row.tenant), now, self._rate)
+                skip_reason = self._schedule(
+                    batch, row, scopes(row.handler, row.destination, row.tenant), now, self._rate
+                )
             else:
-                skip = "cancelling" if row.cancel_requested else None
-            if skip:
-                batch.skipped[skip] += 1
+                skip_reason = "cancelling" if row.cancel_requested else None
+            if skip_reason:
+                batch.skipped[skip_reason] += 1
             else:
                 batch.changed.append(row)
         return batch
@@ -266,8 +273,8 @@ class _BulkRun:
         self, batch: _Batch, row: BulkCandidate, scopes: Sequence[gates.GateView], now: int, rate: Rate
     ) -> str | None:
         """Give a delivery the next time slot, or return the reason to skip it."""
-        if obstacle := _obstacle(row, scopes, now):
-            return obstacle
+        if skip_reason := _skip_reason(row, scopes, now):
+            return skip_reason
         # Tenants share a job destination's circuit breaker, but a webhook destination belongs to one tenant.
         if scopes and (sees_all(self._actor) or has_registered_destinations(row.handler)):
             batch.breakers.update(scope.name for scope in scopes if scope.breaker == Breaker.OPEN.label)
@@ -289,9 +296,11 @@ class _BulkRun:
 
     def _check_names(self, tx: Tx) -> None:
         """Raise :class:`NotFound` for a misspelled name, unless that would reveal other tenants' names."""
-        given = self._deliveries
-        if isinstance(given, DeliveryFilter) and sees_all(self._actor):
-            error = gate_names.unknown(tx, destination=given.destination, handler=given.handler, tenant=given.tenant)
+        selection = self._deliveries
+        if isinstance(selection, DeliveryFilter) and sees_all(self._actor):
+            error = gate_names.unknown(
+                tx, destination=selection.destination, handler=selection.handler, tenant=selection.tenant
+            )
             if error:
                 raise error
 
@@ -299,12 +308,14 @@ class _BulkRun:
 def _count_effects(tx: Tx, rows: Sequence[BulkCandidate]) -> Counter[str]:
     """Count deliveries by their :class:`Ambiguity`, or by their :class:`EffectVerdict` if it is certain."""
     steady(tx)
-    return Counter(one.ambiguity or one.verdict for one in verdicts(tx, [row.seq for row in rows]).values())
+    return Counter(
+        judgement.ambiguity or judgement.verdict for judgement in verdicts(tx, [row.seq for row in rows]).values()
+    )
 
 
 def _scope_lookup(tx: Tx, now: int) -> Callable[[str, str, str], list[gates.GateView]]:
     """Return a cached function from handler, destination and tenant to their paused, blocked or failing scopes."""
-    stopped = {
+    blocked_scopes = {
         scope.gate: scope
         for scope in gates.every(tx, now)
         if scope.paused or scope.blocked_until_at or scope.breaker == Breaker.OPEN.label
@@ -312,13 +323,13 @@ def _scope_lookup(tx: Tx, now: int) -> Callable[[str, str, str], list[gates.Gate
 
     @cache
     def scopes(handler: str, destination: str, tenant: str) -> list[gates.GateView]:
-        names = gates.names(tx, handler, destination, tenant) if stopped else []
-        return [stopped[name] for name in names if name in stopped]
+        names = gates.names(tx, handler, destination, tenant) if blocked_scopes else []
+        return [blocked_scopes[name] for name in names if name in blocked_scopes]
 
     return scopes
 
 
-def _obstacle(row: BulkCandidate, scopes: Sequence[gates.GateView], now: int) -> str | None:
+def _skip_reason(row: BulkCandidate, scopes: Sequence[gates.GateView], now: int) -> str | None:
     """Return why a delivery must keep its due time.
 
     Paused and blocked deliveries are not moved, because their slots would pass and they would all start at once.

@@ -75,8 +75,12 @@ class BulkReport(Record):
         for kind in _LOW_RISK:
             if count := self.ambiguities.get(kind):
                 # An idempotent handler makes a retry safe, but cancelling does not undo its changes.
-                cancels = kind is Ambiguity.IDEMPOTENT and not self.rate
-                text = "the handler may have made changes, which are not undone" if cancels else AMBIGUITY_TEXT[kind]
+                is_cancellation = kind is Ambiguity.IDEMPOTENT and not self.rate
+                text = (
+                    "the handler may have made changes, which are not undone"
+                    if is_cancellation
+                    else AMBIGUITY_TEXT[kind]
+                )
                 yield f"for {count:,}, {text}"
 
     def warnings(self) -> Iterator[str]:

@@ -74,7 +74,7 @@ def validate(deliveries: Deliveries) -> Deliveries:
         raise InvalidInput("no deliveries are selected", param="deliveries", hint="pass delivery IDs or a filter")
     if not isinstance(deliveries, DeliveryFilter):
         ids = [deliveries] if isinstance(deliveries, str) else deliveries
-        return list(dict.fromkeys(to_text("dlv", from_text("dlv", one)) for one in ids))
+        return list(dict.fromkeys(to_text("dlv", from_text("dlv", delivery_id)) for delivery_id in ids))
     refuse_empty({name: getattr(deliveries, name) for name in CHOOSING})
     if deliveries.dispositions is not None and set(deliveries.dispositions).isdisjoint(_UNFINISHED):
         raise InvalidInput(
@@ -96,8 +96,8 @@ def describe(deliveries: Deliveries) -> dict[str, Any]:
 
 def still_waiting(dead: DeadLetterFilter) -> DeliveryFilter:
     """Return a filter for the waiting deliveries that match the conditions of a dead letter filter."""
-    shared = {name: getattr(dead, name) for name in (*CHOOSING, "event_types")}
-    return DeliveryFilter(**shared, dispositions=(Disposition.WAITING,))
+    conditions = {name: getattr(dead, name) for name in (*CHOOSING, "event_types")}
+    return DeliveryFilter(**conditions, dispositions=(Disposition.WAITING,))
 
 
 def batches(ledger: Ledger, deliveries: Deliveries, actor: str, as_of: int) -> Iterator[Sequence[int]]:

@@ -69,7 +69,7 @@ class DeadLetters:
     def __init__(self, ledger: Ledger, work_of: WorkOf, rules: RecoveryRules | None = None) -> None:
         self._rules = rules or RecoveryRules()
         self._ledger = ledger
-        self._work_of = work_of
+        self._build_correction = work_of
 
     @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE)
     def preview(self, selection: Selection, *, actor: str = "library") -> DiscardPreview:
@@ -84,13 +84,15 @@ class DeadLetters:
         """
         return self._ledger.read_sync(lambda tx: self._with_approval(tx, _preview(tx, selection, actor)))
 
-    def _with_approval(self, tx: Tx, seen: DiscardPreview) -> DiscardPreview:
+    def _with_approval(self, tx: Tx, preview: DiscardPreview) -> DiscardPreview:
         threshold = self._rules.approve_discard_over
-        if threshold is None or seen.count <= threshold:
-            return seen
+        if threshold is None or preview.count <= threshold:
+            return preview
         since = ledger_now(tx, self._ledger.estimate()) - self._rules.good_for
-        entries = tx.rows(sql("audit_newest"), (seen.digest, _APPROVED, since))
-        return replace(seen, needs_approval=True, approver=json.loads(entries[0][1])["approver"] if entries else None)
+        entries = tx.rows(sql("audit_newest"), (preview.digest, _APPROVED, since))
+        return replace(
+            preview, needs_approval=True, approver=json.loads(entries[0][1])["approver"] if entries else None
+        )
 
     @operation(Role.APPROVER, "approve a discard", BY_EVENT_TYPE)
     def approve_discard(
@@ -108,20 +110,20 @@ class DeadLetters:
             Conflict: The selection has changed since ``seen``.
         """
         check_reason(reason)
-        found = self.preview(selection, actor=actor)
-        if seen is not None and seen.digest != found.digest:
+        preview = self.preview(selection, actor=actor)
+        if seen is not None and seen.digest != preview.digest:
             raise Conflict("the selection has changed since the preview", param="digest", hint="review it again")
-        after = json.dumps({"dead_letters": found.count, "approver": actor, "asked": selection.as_dict()})
+        after = json.dumps({"dead_letters": preview.count, "approver": actor, "asked": selection.as_dict()})
         self._ledger.transact_sync(
-            lambda tx, now: append_audit(tx, now, actor, _APPROVED, found.digest, reason, None, after)
+            lambda tx, now: append_audit(tx, now, actor, _APPROVED, preview.digest, reason, None, after)
         )
-        return replace(found, approver=str(actor))
+        return replace(preview, approver=str(actor))
 
-    def _check_approval(self, seen: DiscardPreview, actor: str) -> None:
-        seen = self._ledger.read_sync(lambda tx: self._with_approval(tx, seen))
-        if seen.needs_approval and (seen.approver is None or is_same_person(actor, seen.approver)):
+    def _check_approval(self, preview: DiscardPreview, actor: str) -> None:
+        preview = self._ledger.read_sync(lambda tx: self._with_approval(tx, preview))
+        if preview.needs_approval and (preview.approver is None or is_same_person(actor, preview.approver)):
             raise Conflict(
-                f"discarding {seen.count:,} dead letters needs a second person's approval",
+                f"discarding {preview.count:,} dead letters needs a second person's approval",
                 param="approval",
                 hint="ask an approver to run redrive dead approve-discard with the same IDs or filters; "
                 "if new dead letters keep arriving, both of you must pass the same --until timestamp",
@@ -157,31 +159,35 @@ class DeadLetters:
         check_reason(reason)
         check_label(actor, "actor")
         kind = CONFIRMED if applied else DISCARDED
-        named = selection.deliveries or ()
-        target = named[0] if len(named) == 1 else "dead letters"
+        listed_ids = selection.deliveries or ()
+        target = listed_ids[0] if len(listed_ids) == 1 else "dead letters"
         current = self.preview(selection, actor=actor)
         self._check_approval(seen or current, actor)
         # A failover can give a number to another dead letter, so each number is paired with its delivery ID.
-        letters = set(zip(current.numbers, current.deliveries, strict=True))
+        dead_letters = set(zip(current.numbers, current.deliveries, strict=True))
         if seen is not None:
             previewed = dict(zip_longest(seen.numbers, seen.deliveries))
-            letters = {(number, its_id) for number, its_id in letters if previewed.get(number, "") in (its_id, None)}
-        found = sorted(number for number, _ in letters)
+            dead_letters = {
+                (number, delivery_id)
+                for number, delivery_id in dead_letters
+                if previewed.get(number, "") in (delivery_id, None)
+            }
+        sorted_numbers = sorted(number for number, _ in dead_letters)
 
         def close(tx: Tx, now: int, part: Sequence[int]) -> int:
-            same = [
+            unchanged = [
                 row.letter
                 for row in lock_letters(tx, part)
-                if (row.letter, to_text("dlv", bytes(row.delivery_id))) in letters
+                if (row.letter, to_text("dlv", bytes(row.delivery_id))) in dead_letters
             ]
-            count = close_letters(tx, same, (kind, now, None, str(actor), reason))
+            count = close_letters(tx, unchanged, (kind, now, None, str(actor), reason))
             if count:
                 after = json.dumps({"dead_letters": count, "asked": selection.as_dict()})
                 append_audit(tx, now, actor, f"dead.{kind}", target, reason, None, after)
             return count
 
-        parts = (found[first : first + _BATCH_SIZE] for first in range(0, len(found), _BATCH_SIZE))
-        return sum(self._ledger.transact_sync(partial(close, part=part), "operator") for part in parts)
+        batches = (sorted_numbers[first : first + _BATCH_SIZE] for first in range(0, len(sorted_numbers), _BATCH_SIZE))
+        return sum(self._ledger.transact_sync(partial(close, part=part), "operator") for part in batches)
 
     @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE)
     def correct(
@@ -223,60 +229,62 @@ class DeadLetters:
             permit_work(actor, view.handler)  # a new payload needs the same permission as a new job
             applied = view.effect == EffectVerdict.APPLIED
             if applied or (view.effect == EffectVerdict.IN_DOUBT and not doubts_settled):
-                then = f"close it: redrive dead discard {view.id} --resolved applied --reason ..."
+                close_hint = f"close it: redrive dead discard {view.id} --resolved applied --reason ..."
                 raise Conflict(
                     f"delivery {view.id} {'took effect' if applied else 'may have taken effect'}",
                     param="id",
                     hint="a corrected delivery gets a new ID, so the receiver cannot deduplicate it; "
-                    + (then if applied else "check with the receiver first, then pass --allow-in-doubt"),
+                    + (close_hint if applied else "check with the receiver first, then pass --allow-in-doubt"),
                 )
-            made = self._enqueue_correction(tx, now, view, payload)
-            if not close_letters(tx, [number], (CORRECTED, now, made, str(actor), reason)):
+            new_delivery_id = self._enqueue_correction(tx, now, view, payload)
+            if not close_letters(tx, [number], (CORRECTED, now, new_delivery_id, str(actor), reason)):
                 raise Conflict(f"delivery {view.id} was replayed or closed by another request", param="id")
-            append_audit(tx, now, actor, "dead.corrected", view.id, reason, None, json.dumps({"delivery": made}))
-            return made
+            append_audit(
+                tx, now, actor, "dead.corrected", view.id, reason, None, json.dumps({"delivery": new_delivery_id})
+            )
+            return new_delivery_id
 
         return self._ledger.transact_sync(write, "enqueue")
 
     def _enqueue_correction(self, tx: Tx, now: int, view: DeliveryView, payload: Any) -> str:
-        order = self._work_of(view, payload, policy_of(tx, int(view.policy_version)))
-        made: Sequence[EnqueueResult]
-        if isinstance(order, EnqueueRequest):
-            made = self._ledger.take_own(tx, now, order)
+        request = self._build_correction(view, payload, policy_of(tx, int(view.policy_version)))
+        results: Sequence[EnqueueResult]
+        if isinstance(request, EnqueueRequest):
+            results = self._ledger.take_own(tx, now, request)
         else:
-            made = self._ledger.take_own(tx, now, order)[0].deliveries
-        if len(made) != 1 or made[0].decided is not AcceptResult.CREATED:
+            results = self._ledger.take_own(tx, now, request)[0].deliveries
+        if len(results) != 1 or results[0].decided is not AcceptResult.CREATED:
             raise Conflict(
                 f"the destination no longer accepts {view.event_type or view.handler}",
                 param="id",
                 hint=f"nothing was changed; see: redrive destination show {view.destination}",
             )
-        return to_text("dlv", made[0].delivery_id)
+        return to_text("dlv", results[0].delivery_id)
 
 
 def _preview(tx: Tx, selection: Selection, actor: str) -> DiscardPreview:
     selection, tenants = in_scope(tx, selection, actor), Counter[str]()
-    found: dict[int, int] = {}
-    named: list[tuple[str, int, bool]] = []
+    numbers_by_seq: dict[int, int] = {}
+    digest_entries: list[tuple[str, int, bool]] = []
     for page in chosen(tx, selection, actor):
-        for seq, letter in page:
-            tenants[letter.tenant] += 1
-            found[seq] = letter.number
-            named.append((letter.delivery, letter.generation, letter.ambiguous))
-    if selection.deliveries and not found:
-        why = Counter(why.value.replace("_", " ") for why, _ in not_dead(tx, selection, found))
+        for seq, dead_letter in page:
+            tenants[dead_letter.tenant] += 1
+            numbers_by_seq[seq] = dead_letter.number
+            digest_entries.append((dead_letter.delivery, dead_letter.generation, dead_letter.ambiguous))
+    if selection.deliveries and not numbers_by_seq:
+        reason_counts = Counter(reason.value.replace("_", " ") for reason, _ in not_dead(tx, selection, numbers_by_seq))
         raise NotFound(
-            f"no listed delivery is a dead letter: {', '.join(f'{count:,} {what}' for what, count in why.items())}",
+            f"no listed delivery is a dead letter: {', '.join(f'{count:,} {label}' for label, count in reason_counts.items())}",
             param="id",
             hint="to see a delivery's history, run: redrive timeline ID",
         )
-    if not found:
+    if not numbers_by_seq:
         check_names(tx, selection, actor)
-    delivery_ids = tuple(delivery_id for delivery_id, _, _ in named)
+    delivery_ids = tuple(delivery_id for delivery_id, _, _ in digest_entries)
     return DiscardPreview(
-        len(found),
-        digest_of(named),
-        tuple(found.values()),
+        len(numbers_by_seq),
+        digest_of(digest_entries),
+        tuple(numbers_by_seq.values()),
         tenants=dict(tenants.most_common()),
         deliveries=delivery_ids,
     )
@@ -284,7 +292,7 @@ def _preview(tx: Tx, selection: Selection, actor: str) -> DiscardPreview:
 
 def close_letters(tx: Tx, letters: Sequence[int], entry: tuple[object, ...]) -> int:
     """Close the dead letters that are still open, add ``entry`` to their timelines, and return the count."""
-    still = [one.letter for one in lock_letters(tx, letters) if one.letter_state == DeadLetterState.OPEN]
-    tx.many(sql("letters_close"), [(number,) for number in still])
-    tx.many(sql("letters_note"), [(number, *entry) for number in still])
-    return len(still)
+    still_open = [row.letter for row in lock_letters(tx, letters) if row.letter_state == DeadLetterState.OPEN]
+    tx.many(sql("letters_close"), [(number,) for number in still_open])
+    tx.many(sql("letters_note"), [(number, *entry) for number in still_open])
+    return len(still_open)

@@ -11,8 +11,7 @@ from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet
 from redrive.ledger.stats.fleet import ListedWorker
-from redrive.ledger.tables import destinations as registry
-from redrive.ledger.tables import foreign_letters
+from redrive.ledger.tables import destinations, foreign_letters
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import span, utc
 from redrive.ledger.tx import Tx
@@ -54,21 +53,28 @@ def evidence(tx: Tx, now: int, died: Iterable[FailureBaseline]) -> Iterator[Pref
         if destination in queues and set(failed_in) == {QUEUE_PREFIX + destination}:
             yield _origin_depth(queues[destination], name)  # our own deployments do not change the queue's consumer
             continue
-        registered = registry.find(tx, destination) is not None
+        is_registered = destinations.find(tx, destination) is not None
         # Use the audit log, not the update time, because disabling and re-enabling a destination fixes nothing.
         changes = tx.rows(sql("audit_newest"), (destination, "destination.change", since))
-        tested = registry.last_test(tx, destination, since)
-        if registered and changes:
+        last_test = destinations.last_test(tx, destination, since)
+        if is_registered and changes:
             changed_at = changes[0][0]
             text = f"destination {name} was changed at {utc(changed_at)}"
-            yield PreflightResult("changed", tested is None or tested.works or changed_at > tested.at, text, name)
-        if tested is not None:
-            ended = "succeeded" if tested.works else "failed"
-            yield PreflightResult("tested", tested.works, f"a test of {name} at {utc(tested.at)} {ended}", name)
-        if not registered:
-            found = [_newer_code(workers, handler, since, then) for handler, then in failed_in.items()]
-            ok = all(one is not None and one.ok for one in found)
-            yield from (replace(one, ok=ok, destination=name) for one in found if one is not None)
+            yield PreflightResult(
+                "changed", last_test is None or last_test.works or changed_at > last_test.at, text, name
+            )
+        if last_test is not None:
+            result_text = "succeeded" if last_test.works else "failed"
+            yield PreflightResult(
+                "tested", last_test.works, f"a test of {name} at {utc(last_test.at)} {result_text}", name
+            )
+        if not is_registered:
+            checks = [
+                _check_deployment(workers, handler, since, failed_versions)
+                for handler, failed_versions in failed_in.items()
+            ]
+            ok = all(check is not None and check.ok for check in checks)
+            yield from (replace(check, ok=ok, destination=name) for check in checks if check is not None)
 
 
 def without_change(destinations: Iterable[str], found: Iterable[PreflightResult], *, restart_counts: bool) -> list[str]:
@@ -76,9 +82,9 @@ def without_change(destinations: Iterable[str], found: Iterable[PreflightResult]
 
     A worker restart counts only if ``restart_counts`` is true, because routine restarts fix nothing.
     """
-    found = [one for one in found if one.name != ORIGIN_DEPTH]
-    shown = {one.destination for one in found if one.ok and (restart_counts or one.name != RESTARTED)}
-    return sorted(set(destinations) - shown)
+    found = [check for check in found if check.name != ORIGIN_DEPTH]
+    changed = {check.destination for check in found if check.ok and (restart_counts or check.name != RESTARTED)}
+    return sorted(set(destinations) - changed)
 
 
 def unmended(tx: Tx, now: int, view: RedriveView) -> list[str]:
@@ -87,9 +93,11 @@ def unmended(tx: Tx, now: int, view: RedriveView) -> list[str]:
     If the replay halted automatically, only changes after the halt count, since earlier ones evidently did not help.
     """
     halted_at = view.decided_at or 0 if view.decided_by == "redrive" else 0
-    died = [FailureBaseline(*one) for one in view.shown.get("died", ())]
-    since = [one._replace(newest_at=max(one.newest_at, halted_at)) for one in died]
-    return without_change(view.shown.get("destinations", ()), evidence(tx, now, since), restart_counts=False)
+    failures = [FailureBaseline(*row) for row in view.shown.get("died", ())]
+    adjusted_failures = [failure._replace(newest_at=max(failure.newest_at, halted_at)) for failure in failures]
+    return without_change(
+        view.shown.get("destinations", ()), evidence(tx, now, adjusted_failures), restart_counts=False
+    )
 
 
 def _origin_depth(queue: foreign_letters.ImportedQueue, name: str) -> PreflightResult:
@@ -102,22 +110,26 @@ def _origin_depth(queue: foreign_letters.ImportedQueue, name: str) -> PreflightR
     return PreflightResult(ORIGIN_DEPTH, queue.depth == 0, text, name)
 
 
-def _newer_code(
+def _check_deployment(
     workers: Iterable[ListedWorker], handler: str, since: int, failed_in: Collection[str | None]
 ) -> PreflightResult | None:
     """Check whether a handler now runs in a different application version from those in which it failed.
 
     If workers report no version, look for a worker started after ``since``. Return None if there is no evidence.
     """
-    knowing = [worker for worker in workers if handler in dict(worker.routes)]
-    now, then = {worker.app_version for worker in knowing}, set(failed_in)
-    if now and then and None not in now | then:
-        failed = ", ".join(sorted(map(str, then)))
-        if now & then:
-            return PreflightResult("deployed", False, f"{handler} still runs in a version in which it failed: {failed}")
-        runs = ", ".join(sorted(map(str, now)))
-        return PreflightResult("deployed", True, f"{handler} now runs in version {runs}; it failed in {failed}")
-    started = max((worker.started_at for worker in knowing), default=0)
+    handler_workers = [worker for worker in workers if handler in dict(worker.routes)]
+    running_versions, failed_versions = {worker.app_version for worker in handler_workers}, set(failed_in)
+    if running_versions and failed_versions and None not in running_versions | failed_versions:
+        failed_text = ", ".join(sorted(map(str, failed_versions)))
+        if running_versions & failed_versions:
+            return PreflightResult(
+                "deployed", False, f"{handler} still runs in a version in which it failed: {failed_text}"
+            )
+        running_text = ", ".join(sorted(map(str, running_versions)))
+        return PreflightResult(
+            "deployed", True, f"{handler} now runs in version {running_text}; it failed in {failed_text}"
+        )
+    started = max((worker.started_at for worker in handler_workers), default=0)
     if started <= since:
         return None
     text = f"a worker that executes {handler} started at {utc(started)}, possibly with newer code"

@@ -80,18 +80,22 @@ def waiting(tx: Tx, view: RedriveView) -> list[QueuedGroup]:
 def blocked(tx: Tx, now: int, view: RedriveView) -> Iterator[BlockedGroup]:
     """Yield each group of queued deliveries that cannot start, with the widest scope that blocks it."""
     groups = waiting(tx, view)
-    limits = {one.gate: one for one in gates.every(tx, now)} if groups else {}
+    limits = {gate_view.gate: gate_view for gate_view in gates.every(tx, now)} if groups else {}
     has_credentials = any(gate.kind is GateKind.CREDENTIAL for gate in limits)
     for group in groups:
-        own = Gate(GateKind.DESTINATION, group.destination)
-        found = [(gate, limits.get(gate)) for gate in (Gate(GateKind.ALL), *_scopes(group))]
+        destination_gate = Gate(GateKind.DESTINATION, group.destination)
+        scope_limits = [(gate, limits.get(gate)) for gate in (Gate(GateKind.ALL), *_scopes(group))]
         if has_credentials and (credential := gates.credential_of(tx, group.handler, group.destination)):
-            found.append((own, limits.get(Gate(GateKind.CREDENTIAL, credential))))
+            scope_limits.append((destination_gate, limits.get(Gate(GateKind.CREDENTIAL, credential))))
         has_backlog = group.unstarted >= view.pace.per_second * AHEAD_S / 2 / len(groups)
         causes = (
-            BlockedGroup(group, gate, *why) for gate, limit in found if limit and (why := _cause(limit, has_backlog))
+            BlockedGroup(group, gate, *restriction)
+            for gate, limit in scope_limits
+            if limit and (restriction := _block_cause(limit, has_backlog))
         )
-        if cause := next(causes, BlockedGroup(group, own, "disabled", "is disabled") if group.disabled else None):
+        if cause := next(
+            causes, BlockedGroup(group, destination_gate, "disabled", "is disabled") if group.disabled else None
+        ):
             yield cause
 
 
@@ -103,7 +107,7 @@ def _scopes(work: QueuedGroup | ReleaseCandidate) -> tuple[Gate, ...]:
     )
 
 
-def _cause(limit: GateView, has_backlog: bool) -> tuple[str, str] | None:
+def _block_cause(limit: GateView, has_backlog: bool) -> tuple[str, str] | None:
     """Return the code and description of a scope's restriction. A limit counts only once a backlog has formed."""
     if limit.paused:
         return "paused", "is paused"
@@ -119,22 +123,22 @@ def _cause(limit: GateView, has_backlog: bool) -> tuple[str, str] | None:
 def describe(tx: Tx, now: int, view: RedriveView) -> list[Obstacle]:
     """Return everything that keeps a running replay from proceeding at its rate."""
     fleet = tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS))
-    served = {tuple(route) for routes, _ in fleet for route in json.loads(routes)}
+    served_routes = {tuple(route) for routes, _ in fleet for route in json.loads(routes)}
     texts = ["no worker is running to send this replay; start one: redrive worker"]
     if fleet:
         texts = [
-            f"no running worker supports handler {one.handler}; start one: redrive worker --app MODULE:APP"
-            for one in waiting(tx, view)
-            if (one.handler, one.envelope_version) not in served
+            f"no running worker supports handler {group.handler}; start one: redrive worker --app MODULE:APP"
+            for group in waiting(tx, view)
+            if (group.handler, group.envelope_version) not in served_routes
         ]
-    found, names = [Obstacle("no_worker", text) for text in texts], ScopeFormatter(tx)
+    obstacles, names = [Obstacle("no_worker", text) for text in texts], ScopeFormatter(tx)
     # Naming a destination's tenant would reveal to a restricted user that another tenant uses the same name.
     qualify = len(view.shown.get("tenants", ())) > 1
-    for one in blocked(tx, now, view):
-        scope = names.gate(one.gate)
-        scope = scope if qualify else scope.removesuffix(f" of tenant {one.waiting.tenant}")
-        found.append(Obstacle(one.code, f"{scope} {one.state}"))
-    return list(dict.fromkeys(found))
+    for block in blocked(tx, now, view):
+        scope = names.gate(block.gate)
+        scope = scope if qualify else scope.removesuffix(f" of tenant {block.waiting.tenant}")
+        obstacles.append(Obstacle(block.code, f"{scope} {block.state}"))
+    return list(dict.fromkeys(obstacles))
 
 
 class ReleaseBatch(NamedTuple):
@@ -151,28 +155,32 @@ class Scanner:
     """Finds unblocked items. It remembers how far the blocked ones extend, so that steps do not reread them."""
 
     def __init__(self) -> None:
-        self._passed: deque[tuple[object, frozenset[Gate], int]] = deque(maxlen=256)
+        self._skipped_ranges: deque[tuple[object, frozenset[Gate], int]] = deque(maxlen=256)
         """(run, scopes, number): up to that number, the run's unreleased items all belong to those scopes."""
 
     def next(self, tx: Tx, view: RedriveView, reached: int, avoid: frozenset[Gate], limit: int) -> ReleaseBatch:
         """Return up to ``limit`` unreleased items after ``reached`` that belong to none of the scopes in ``avoid``."""
         statement = sql("resend_next" if view.is_resend else "redrive_next")
 
-        def page(after: int, size: int) -> list[ReleaseCandidate]:
+        def read_page(after: int, size: int) -> list[ReleaseCandidate]:
             return [ReleaseCandidate(*row) for row in tx.rows(statement, (view.number, after, size))]
 
         if not avoid:
-            items = page(reached, limit)
+            items = read_page(reached, limit)
             return ReleaseBatch(items, items[-1].number, len(items) < limit)
         run = (view.id, view.decided_at)  # a halt returns items to the plan
-        known = [number for other, scopes, number in self._passed.copy() if other == run and scopes <= avoid]
-        after, items, is_last = max([reached, *known]), [], False
+        skip_points = [
+            number
+            for cached_run, scopes, number in self._skipped_ranges.copy()
+            if cached_run == run and scopes <= avoid
+        ]
+        after, items, is_last = max([reached, *skip_points]), [], False
         for _ in range(_PAGES):
-            rows = page(after, _PAGE)
+            rows = read_page(after, _PAGE)
             items += [item for item in rows if avoid.isdisjoint(_scopes(item))]
             after, is_last = rows[-1].number if rows else after, len(rows) < _PAGE
             if is_last or len(items) >= limit:
                 break
         # Stop before the items found, because this transaction may still roll back.
-        self._passed.append((run, avoid, items[0].number - 1 if items else after))
+        self._skipped_ranges.append((run, avoid, items[0].number - 1 if items else after))
         return ReleaseBatch(items[:limit], reached, is_last and len(items) <= limit)

@@ -37,11 +37,11 @@ from redrive.recovery.resend import Resend, ResendPlanPreview
 
 RATE: Final = Rate(10, 1_000_000)
 """Default replay rate of 10 per second, low enough not to overload a receiver that has just recovered."""
-_CHUNK: Final = 2000
+_CHUNK_SIZE: Final = 2000
 """Number of items written per transaction, so that other writers are not blocked for long."""
-_ABANDONED: Final = HOUR
+_ABANDONED_AFTER_US: Final = HOUR
 """Age at which a partly written plan is assumed to belong to a crashed process."""
-_RESUME_FIRST: Final = "resume the paused work first; the replay's canary batch cannot be sent during a pause"
+_RESUME_FIRST_HINT: Final = "resume the paused work first; the replay's canary batch cannot be sent during a pause"
 _MIN_DIGEST_LENGTH: Final = 4
 """Minimum length of the digest prefix in an approval."""
 
@@ -59,10 +59,10 @@ class Pacing:
     """Maximum attempts per replayed delivery, from 1 to 100. A lower limit in the retry policy takes precedence."""
 
     def __post_init__(self) -> None:
-        for name, least, most in (("canary", 0, 10_000), ("halt_percent", 0, 100), ("attempts", 1, 100)):
+        for name, minimum, maximum in (("canary", 0, 10_000), ("halt_percent", 0, 100), ("attempts", 1, 100)):
             value = getattr(self, name)
-            if isinstance(value, bool) or not isinstance(value, int) or not least <= value <= most:
-                raise InvalidInput(f"{name} must be {least} to {most:,}", param=name)
+            if isinstance(value, bool) or not isinstance(value, int) or not minimum <= value <= maximum:
+                raise InvalidInput(f"{name} must be {minimum} to {maximum:,}", param=name)
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,10 +149,10 @@ class Plans:
         if isinstance(selection, Resend):
             now = self._ledger.estimate()
             return self._ledger.read_sync(lambda tx: resend.survey(tx, now, selection, actor, unpaused=unpaused))
-        found = survey(self._ledger, selection, actor, unpaused=unpaused)
-        if not found.left_out and not found.selected:
+        preview = survey(self._ledger, selection, actor, unpaused=unpaused)
+        if not preview.left_out and not preview.selected:
             self._ledger.read_sync(lambda tx: check_names(tx, selection, actor))
-        return found
+        return preview
 
     @operation(Role.OPERATOR, "plan a replay", BY_EVENT_TYPE)
     def create(
@@ -188,36 +188,52 @@ class Plans:
             check_person()
         pacing = pacing or Pacing()
         selection = self._ledger.read_sync(partial(_in_scope, selection=selection, actor=actor))
-        found = seen or self.preview(selection, actor=actor)
-        if not lookup.covers(actor, found.tenants, found.event_types) and found.selected:
+        preview = seen or self.preview(selection, actor=actor)
+        if not lookup.covers(actor, preview.tenants, preview.event_types) and preview.selected:
             raise InvalidInput("seen must be a preview of the same selection", param="seen")
-        self._check(selection, found, pacing, actor)
+        self._check_plan(selection, preview, pacing, actor)
         if start and not attended:
-            check_mended(found.returning, lambda: found.without_change(restart_counts=False))
+            check_mended(preview.returning, lambda: preview.without_change(restart_counts=False))
         redrive_id = to_text("rdr", secrets.token_bytes(16))
 
         def begin(tx: Tx, now: int) -> int:
-            tx.run(sql("redrive_abandon"), (now - _ABANDONED,))
-            second = rules.in_force(tx, self._rules).needs_second(found.selected)
-            asked = json.dumps(selection.as_dict())
-            facts = (redrive_id, now, now + self._rules.good_for, str(actor), reason, asked, pacing.attempts)
-            how = (pacing.canary, pacing.halt_percent, str(pacing.rate), pacing.rate.interval_ns, int(second))
-            number: int = tx.rows(sql("redrive_insert"), (*facts, *how))[0][0]
+            tx.run(sql("redrive_abandon"), (now - _ABANDONED_AFTER_US,))
+            needs_approval = rules.in_force(tx, self._rules).needs_second(preview.selected)
+            selection_json = json.dumps(selection.as_dict())
+            plan_columns = (
+                redrive_id,
+                now,
+                now + self._rules.good_for,
+                str(actor),
+                reason,
+                selection_json,
+                pacing.attempts,
+            )
+            pacing_columns = (
+                pacing.canary,
+                pacing.halt_percent,
+                str(pacing.rate),
+                pacing.rate.interval_ns,
+                int(needs_approval),
+            )
+            number: int = tx.rows(sql("redrive_insert"), (*plan_columns, *pacing_columns))[0][0]
             return number
 
         number = self._ledger.transact_sync(begin, "operator")
-        for first in range(0, found.selected, _CHUNK):
-            part = slice(first, first + _CHUNK)
-            if isinstance(found, ResendPlanPreview):
-                freeze = partial(resend.freeze, number=number, copies=found.copies[part], after=first)
+        for first in range(0, preview.selected, _CHUNK_SIZE):
+            chunk = slice(first, first + _CHUNK_SIZE)
+            if isinstance(preview, ResendPlanPreview):
+                store_items = partial(resend.freeze, number=number, copies=preview.copies[chunk], after=first)
             else:
-                freeze = partial(_freeze, number=number, letters=found.letters[part])
-            self._ledger.transact_sync(freeze, "operator")
+                store_items = partial(_store_items, number=number, letters=preview.letters[chunk])
+            self._ledger.transact_sync(store_items, "operator")
 
         def finish(tx: Tx, now: int) -> RedriveView:
-            shown = json.dumps({**found.as_dict(), "died": found.died})
-            tx.run(sql("redrive_planned"), (number, found.digest, found.selected, shown))
-            after = audit_facts(digest=found.digest, selected=found.selected, rate=pacing.rate, canary=pacing.canary)
+            preview_json = json.dumps({**preview.as_dict(), "died": preview.died})
+            tx.run(sql("redrive_planned"), (number, preview.digest, preview.selected, preview_json))
+            after = audit_facts(
+                digest=preview.digest, selected=preview.selected, rate=pacing.rate, canary=pacing.canary
+            )
             append_audit(tx, now, actor, "redrive.plan", redrive_id, reason, None, after)
             view = redrives.found(tx, redrive_id)
             if not start or view.needs_approval:
@@ -227,37 +243,39 @@ class Plans:
 
         return self._ledger.transact_sync(finish, "operator")
 
-    def _check(self, selection: Selection | Resend, found: PlanPreview, pacing: Pacing, actor: str) -> None:
-        if isinstance(selection, Resend) is not isinstance(found, ResendPlanPreview):
+    def _check_plan(self, selection: Selection | Resend, preview: PlanPreview, pacing: Pacing, actor: str) -> None:
+        if isinstance(selection, Resend) is not isinstance(preview, ResendPlanPreview):
             raise InvalidInput("seen must be a preview of the same selection", param="seen")
-        if not found.selected:
-            why = ", ".join(f"{count:,} {name}" for name, count in found.left_out.items())
-            why = why.replace(ExclusionReason.UNDER_WAY, "in progress").replace("_", " ")
+        if not preview.selected:
+            exclusions = ", ".join(f"{count:,} {name}" for name, count in preview.left_out.items())
+            exclusions = exclusions.replace(ExclusionReason.UNDER_WAY, "in progress").replace("_", " ")
             if isinstance(selection, Resend):
-                raise InvalidInput("no events to send" + (f"; excluded: {why}" if why else ""), param="selection")
+                raise InvalidInput(
+                    "no events to send" + (f"; excluded: {exclusions}" if exclusions else ""), param="selection"
+                )
             raise InvalidInput(
-                "no dead letters to replay" + (f"; excluded: {why}" if why else ""),
+                "no dead letters to replay" + (f"; excluded: {exclusions}" if exclusions else ""),
                 param="selection",
-                hint=_RESUME_FIRST if ExclusionReason.PAUSED in found.left_out else "see: redrive dead count",
+                hint=_RESUME_FIRST_HINT if ExclusionReason.PAUSED in preview.left_out else "see: redrive dead count",
             )
         role = role_of(actor)
         if isinstance(selection, Selection) and selection.generations > MAX_GENERATIONS and role < Role.ADMIN:
             raise Forbidden(
                 f"only an admin may replay a delivery more than {MAX_GENERATIONS} times", param="generations"
             )
-        if len(found.tenants) > 1 and role < Role.APPROVER:
+        if len(preview.tenants) > 1 and role < Role.APPROVER:
             raise Forbidden("an operator may only replay one tenant at a time", param="tenant")
-        ceiling = self._rules.ceiling(role)
-        if ceiling is not None and found.selected > ceiling.deliveries:
+        role_limit = self._rules.ceiling(role)
+        if role_limit is not None and preview.selected > role_limit.deliveries:
             raise Forbidden(
-                f"an {role.label} may replay at most {ceiling.deliveries:,} deliveries at a time", param="selection"
+                f"an {role.label} may replay at most {role_limit.deliveries:,} deliveries at a time", param="selection"
             )
-        if ceiling is not None and pacing.rate.interval_ns < ceiling.rate.interval_ns:
-            raise Forbidden(f"the maximum replay rate for an {role.label} is {ceiling.rate}", param="rate")
-        causes = sorted(self._rules.proof_for & set(found.causes))
-        if causes and (same := found.without_change(restart_counts=True)):
+        if role_limit is not None and pacing.rate.interval_ns < role_limit.rate.interval_ns:
+            raise Forbidden(f"the maximum replay rate for an {role.label} is {role_limit.rate}", param="rate")
+        causes = sorted(self._rules.proof_for & set(preview.causes))
+        if causes and (unchanged := preview.without_change(restart_counts=True)):
             raise Conflict(
-                f"no evidence that {', '.join(same)} has changed since these deliveries failed ({', '.join(causes)})",
+                f"no evidence that {', '.join(unchanged)} has changed since these deliveries failed ({', '.join(causes)})",
                 param="selection",
                 hint="change the destination, deploy the handler, or run redrive destination test first",
             )
@@ -276,12 +294,12 @@ class Plans:
         """
 
         def query(tx: Tx) -> Sequence[RedriveView]:
-            seen: list[RedriveView] = []
-            last = before if after is None else lookup.replay(tx, actor, after).number
-            while len(seen) < limit and (page := redrives.listed(tx, None, last, limit)):
-                last = page[-1].number
-                seen += [view for view in page if lookup.sees_replay(actor, view)]
-            return seen[:limit]
+            visible_replays: list[RedriveView] = []
+            last_number = before if after is None else lookup.replay(tx, actor, after).number
+            while len(visible_replays) < limit and (page := redrives.listed(tx, None, last_number, limit)):
+                last_number = page[-1].number
+                visible_replays += [view for view in page if lookup.sees_replay(actor, view)]
+            return visible_replays[:limit]
 
         return self._ledger.read_sync(query)
 
@@ -315,26 +333,41 @@ class Plans:
         """
         view = self.show(redrive_id, actor=actor)
         number = view.number
-        named, _, more = (after or ".0").partition(".")
+        anchor_id, _, offset = (after or ".0").partition(".")
 
         def query(tx: Tx) -> list[Row]:
-            return tx.rows(sql("redrive_items"), (number, _letter(tx, number, named), int(more), limit + 1))
+            return tx.rows(
+                sql("redrive_items"), (number, _cursor_dead_letter(tx, number, anchor_id), int(offset), limit + 1)
+            )
 
-        if not (more.isascii() and more.isdecimal() and len(more) < 19):
+        if not (offset.isascii() and offset.isdecimal() and len(offset) < 19):
             raise _invalid_cursor()
         if view.is_resend:
-            return self._ledger.read_sync(lambda tx: _resend_items(tx, view, int(more), limit))
+            return self._ledger.read_sync(lambda tx: _resend_items(tx, view, int(offset), limit))
         rows = self._ledger.read_sync(query)
         items = [
-            ReplayItem(_id("dlv", delivery), state, why, at, bool(in_doubt), _id("evt", event), None, tenant, event_id)
-            for delivery, state, why, at, in_doubt, event, tenant, event_id in rows[:limit]
+            ReplayItem(
+                _format_id("dlv", delivery),
+                state,
+                reason,
+                at,
+                bool(in_doubt),
+                _format_id("evt", event),
+                None,
+                tenant,
+                event_id,
+            )
+            for delivery, state, reason, at, in_doubt, event, tenant, event_id in rows[:limit]
         ]
         if len(rows) <= limit:
             return items, None
         # Dead letter numbers are global and would reveal other tenants' volume. The cursor therefore holds the ID of
         # the last delivery that still exists and the number of deleted items after it.
-        back = next((back for back, item in enumerate(reversed(items)) if item.delivery is not None), None)
-        return items, f"{named}.{int(more) + limit}" if back is None else f"{items[-1 - back].delivery}.{back}"
+        from_end = next((from_end for from_end, item in enumerate(reversed(items)) if item.delivery is not None), None)
+        return (
+            items,
+            f"{anchor_id}.{int(offset) + limit}" if from_end is None else f"{items[-1 - from_end].delivery}.{from_end}",
+        )
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE, get("/redrives/{redrive}/changes", "compare_redrive"))
     def diff(self, redrive_id: str, *, actor: str = "library") -> PlanDiff:
@@ -345,34 +378,37 @@ class Plans:
             actor: User whose permissions apply.
         """
         if (plan := self.show(redrive_id, actor=actor)).is_resend:
-            at = self._ledger.estimate()
-            return PlanDiff(*self._ledger.read_sync(lambda tx: resend.changes(tx, at, plan, actor)))
-        letters: set[tuple[int, int]] = set()
-        gone: Counter[str] = Counter()
-        named: list[str] = []
+            now_at = self._ledger.estimate()
+            return PlanDiff(*self._ledger.read_sync(lambda tx: resend.changes(tx, now_at, plan, actor)))
+        planned_letters: set[tuple[int, int]] = set()
+        ineligible_counts: Counter[str] = Counter()
+        delivery_ids: list[str] = []
 
-        def planned(tx: Tx) -> RedriveView:
-            for found in (letters, gone, named):
-                found.clear()
+        def read_plan(tx: Tx) -> RedriveView:
+            for collection in (planned_letters, ineligible_counts, delivery_ids):
+                collection.clear()
             view = redrives.found(tx, redrive_id)
-            for items in redrives.planned_items(tx, view.number, _CHUNK):
-                letters.update((item.letter, item.seq) for item in items)
-                to_go = [(item.letter, item.seq) for item in items if item.state == "to_go"]
-                known = {(one.letter, one.seq): one for one in redrives.standing(tx, [letter for letter, _ in to_go])}
-                standing = [known.get(item) for item in to_go]
-                gone.update(why for one in standing if (why := why_not_again(one)) is not None)
+            for items in redrives.planned_items(tx, view.number, _CHUNK_SIZE):
+                planned_letters.update((item.letter, item.seq) for item in items)
+                pending = [(item.letter, item.seq) for item in items if item.state == "to_go"]
+                states_by_item = {
+                    (state.letter, state.seq): state
+                    for state in redrives.standing(tx, [dead_letter for dead_letter, _ in pending])
+                }
+                states = [states_by_item.get(item) for item in pending]
+                ineligible_counts.update(reason for state in states if (reason := why_not_again(state)) is not None)
                 if "deliveries" in view.selection:
-                    still = [one for one in standing if one is not None and why_not_again(one) is None]
-                    named.extend(to_text("dlv", bytes(one.delivery_id)) for one in still)
+                    eligible = [state for state in states if state is not None and why_not_again(state) is None]
+                    delivery_ids.extend(to_text("dlv", bytes(state.delivery_id)) for state in eligible)
             return view
 
-        view = self._ledger.read_sync(planned)
-        selection = Selection.of(view.selection, named)
+        view = self._ledger.read_sync(read_plan)
+        selection = Selection.of(view.selection, delivery_ids)
         if selection is None:
-            return PlanDiff(dict(gone), {}, 0)
-        now = survey(self._ledger, selection, actor, view.number)
-        new = sum((letter, seq) not in letters for letter, seq, _ in now.letters)
-        return PlanDiff(dict(gone), now.left_out, new)
+            return PlanDiff(dict(ineligible_counts), {}, 0)
+        current_preview = survey(self._ledger, selection, actor, view.number)
+        new_count = sum((dead_letter, seq) not in planned_letters for dead_letter, seq, _ in current_preview.letters)
+        return PlanDiff(dict(ineligible_counts), current_preview.left_out, new_count)
 
     @operation(Role.APPROVER, "approve a replay", BY_EVENT_TYPE, post("/redrives/{redrive}/approve", "approve_redrive"))
     def approve(self, redrive_id: str, *, reason: str, actor: str, digest: str | None = None) -> RedriveView:
@@ -392,7 +428,7 @@ class Plans:
         check_label(actor, "actor")
 
         def write(tx: Tx, now: int) -> RedriveView:
-            view = self._open(tx, now, redrive_id, actor)
+            view = self._lock_planned(tx, now, redrive_id, actor)
             if is_same_person(actor, view.author):
                 raise Forbidden(f"{actor} created this plan, so a different user must approve it", param="actor")
             if digest is not None and len(digest) < _MIN_DIGEST_LENGTH:
@@ -404,10 +440,10 @@ class Plans:
             if view.approver is not None:
                 raise Conflict(f"{view.approver} has already approved this plan", param="id")
             tx.run(sql("redrive_approve"), (view.number, str(actor), now, reason, view.digest))
-            bound = audit_facts(
+            approved_terms = audit_facts(
                 digest=view.digest, selected=view.selected, rate=view.rate, expires_at=iso(view.expires_at)
             )
-            append_audit(tx, now, actor, "redrive.approve", view.id, reason, None, bound)
+            append_audit(tx, now, actor, "redrive.approve", view.id, reason, None, approved_terms)
             return redrives.found(tx, redrive_id)
 
         return self._ledger.transact_sync(write, "operator")
@@ -428,7 +464,7 @@ class Plans:
         check_label(actor, "actor")
 
         def write(tx: Tx, now: int) -> RedriveView:
-            view = self._open(tx, now, redrive_id, actor)
+            view = self._lock_planned(tx, now, redrive_id, actor)
             tx.run(sql("redrive_decide"), (view.number, ReplayState.REJECTED, now, str(actor), reason))
             tx.run(sql("redrive_end"), (view.number, ReplayState.REJECTED, now))
             append_audit(tx, now, actor, "redrive.reject", view.id, reason, None, audit_facts(digest=view.digest))
@@ -436,7 +472,7 @@ class Plans:
 
         return self._ledger.transact_sync(write, "operator")
 
-    def _open(self, tx: Tx, now: int, redrive_id: str, actor: str) -> RedriveView:
+    def _lock_planned(self, tx: Tx, now: int, redrive_id: str, actor: str) -> RedriveView:
         view = lookup.replay(tx, actor, redrive_id, lock=True)
         if view.standing(now) is not ReplayState.PLANNED:
             raise Conflict(
@@ -451,18 +487,18 @@ def _in_scope(tx: Tx, selection: Selection | Resend, actor: str) -> Selection | 
     return resend.in_scope(selection, actor) if isinstance(selection, Resend) else in_scope(tx, selection, actor)
 
 
-def _freeze(tx: Tx, now: int, *, number: int, letters: Sequence[tuple[int, int, bool]]) -> None:
+def _store_items(tx: Tx, now: int, *, number: int, letters: Sequence[tuple[int, int, bool]]) -> None:
     if redrives.others(tx, now, number, (seq for _, seq, _ in letters)):  # planned since the preview
         raise Conflict(
             "some of the selected deliveries are now in another replay",
             param="selection",
             hint="preview the selection again; to find the other replay, run: redrive plan list",
         )
-    items = json.dumps([(letter, seq, int(doubt)) for letter, seq, doubt in letters])
+    items = json.dumps([(dead_letter, seq, int(in_doubt)) for dead_letter, seq, in_doubt in letters])
     tx.run(sql("redrive_items_insert"), (number, items))
 
 
-def _id(prefix: str, raw: bytes | None) -> str | None:
+def _format_id(prefix: str, raw: bytes | None) -> str | None:
     return None if raw is None else to_text(prefix, bytes(raw))
 
 
@@ -471,24 +507,31 @@ def _resend_items(tx: Tx, view: RedriveView, after: int, limit: int) -> tuple[li
     rows = tx.rows(sql("resend_items"), (view.number, after, limit))
     items = [
         ReplayItem(
-            _id("dlv", delivery), state, why, at, False, event, original, *resends.origin(tx, event, destination)
+            _format_id("dlv", delivery),
+            state,
+            reason,
+            at,
+            False,
+            event,
+            original,
+            *resends.origin(tx, event, destination),
         )
-        for event, destination, original, delivery, state, why, at in rows
+        for event, destination, original, delivery, state, reason, at in rows
     ]
     return items, f".{after + limit}" if after + limit < view.selected else None
 
 
-def _letter(tx: Tx, number: int, delivery: str) -> int:
+def _cursor_dead_letter(tx: Tx, number: int, delivery: str) -> int:
     """Convert the delivery ID in a pagination cursor to its dead letter's number, or return 0 for the first page."""
     if not delivery:
         return 0
     try:
-        found = tx.rows(sql("redrive_item_of"), (number, timeline.find(tx, delivery)))
+        rows = tx.rows(sql("redrive_item_of"), (number, timeline.find(tx, delivery)))
     except (InvalidInput, NotFound):
-        found = []
-    if not found:
+        rows = []
+    if not rows:
         raise _invalid_cursor()
-    return int(found[0][0])
+    return int(rows[0][0])
 
 
 def _invalid_cursor() -> InvalidInput:
@@ -514,13 +557,13 @@ def _matches_digest(tx: Tx, view: RedriveView) -> bool:
     """
     if view.is_resend:
         return resend.digest(copy for copy, _ in resends.planned(tx, view)) == view.digest
-    letters: list[tuple[str, int, bool]] = []
+    digest_entries: list[tuple[str, int, bool]] = []
     for items in redrives.planned_items(tx, view.number, 10_000):
         for item in items:
             if item.delivery_id is None or item.generation is None:
                 return True
-            letters.append((to_text("dlv", bytes(item.delivery_id)), item.generation, bool(item.in_doubt)))
-    return digest_of(letters[::-1]) == view.digest
+            digest_entries.append((to_text("dlv", bytes(item.delivery_id)), item.generation, bool(item.in_doubt)))
+    return digest_of(digest_entries[::-1]) == view.digest
 
 
 def why_not_again(standing: DeadLetterStatus | None) -> str | None:

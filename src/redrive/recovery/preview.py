@@ -18,8 +18,7 @@ from redrive.domain.outcome import Category
 from redrive.domain.recovery import MAX_GENERATIONS, ExclusionReason, ReplayEligibility, left_out
 from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits import gate_names as names
-from redrive.ledger.limits import pauses
+from redrive.ledger.limits import gate_names, pauses
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import (
     CHOOSING,
@@ -32,8 +31,7 @@ from redrive.ledger.queries.criteria import (
 from redrive.ledger.records import DeadLetterView, DeliveryView, Record
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet
-from redrive.ledger.tables import destinations as registry
-from redrive.ledger.tables import foreign_letters, redrives
+from redrive.ledger.tables import destinations, foreign_letters, redrives
 from redrive.ledger.tables.foreign_letters import ImportedDeadLetter
 from redrive.ledger.tables.policies import policy_of
 from redrive.ledger.tx import Tx, int_array
@@ -43,7 +41,7 @@ MOST: Final = 1_000_000
 """Maximum number of dead letters in a plan."""
 NAMED: Final = 20
 """Maximum number of already applied deliveries that a preview lists by ID, so that an operator can close them."""
-_PAGE: Final = 1000
+_PAGE_SIZE: Final = 1000
 _WHY_NOT_DEAD: Final = {
     Disposition.WAITING.label: ExclusionReason.UNDER_WAY,
     Disposition.LEASED.label: ExclusionReason.UNDER_WAY,
@@ -83,11 +81,13 @@ class Selection:
 
     def as_dict(self) -> dict[str, Any]:
         """Return the stored form, omitting unset fields. Delivery IDs become a count, since the plan lists them."""
-        shown: dict[str, Any] = {each.name: getattr(self.filter, each.name) for each in fields(DeadLetterFilter)}
+        values: dict[str, Any] = {
+            filter_field.name: getattr(self.filter, filter_field.name) for filter_field in fields(DeadLetterFilter)
+        }
         if self.deliveries:
-            shown = {"deliveries": len(self.deliveries)}
-        shown |= {"doubts_settled": self.doubts_settled or None, "generations": self.generations}
-        return {name: value for name, value in shown.items() if value is not None}
+            values = {"deliveries": len(self.deliveries)}
+        values |= {"doubts_settled": self.doubts_settled or None, "generations": self.generations}
+        return {name: value for name, value in values.items() if value is not None}
 
     @classmethod
     def of(cls, stored: Mapping[str, Any], named: Sequence[str]) -> Self | None:
@@ -95,13 +95,17 @@ class Selection:
 
         ``named`` holds the remaining delivery IDs. Return None if the selection was by ID and none remain.
         """
-        chosen = {each.name: stored[each.name] for each in fields(DeadLetterFilter) if each.name in stored}
-        chosen |= {"state": DeadLetterState.OPEN, "deliveries": None}
-        chosen |= {name: ExplicitEmpty(value) for name, value in chosen.items() if value == ""}
+        filter_values = {
+            filter_field.name: stored[filter_field.name]
+            for filter_field in fields(DeadLetterFilter)
+            if filter_field.name in stored
+        }
+        filter_values |= {"state": DeadLetterState.OPEN, "deliveries": None}
+        filter_values |= {name: ExplicitEmpty(value) for name, value in filter_values.items() if value == ""}
         if "deliveries" in stored and not named:
             return None
-        how = bool(stored.get("doubts_settled")), stored.get("generations", MAX_GENERATIONS)
-        return cls(DeadLetterFilter(**chosen), tuple(named) if "deliveries" in stored else None, *how)
+        options = bool(stored.get("doubts_settled")), stored.get("generations", MAX_GENERATIONS)
+        return cls(DeadLetterFilter(**filter_values), tuple(named) if "deliveries" in stored else None, *options)
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,9 +171,9 @@ class PlanPreview(Record):
 
     def as_dict(self) -> dict[str, Any]:
         """Return a JSON-serializable summary, without ``letters`` and ``died``."""
-        shown = Record.as_dict(self)
-        del shown["letters"], shown["died"]
-        return {**shown, "left_out": dict(self.left_out), "selected": self.selected, "in_doubt": self.in_doubt}
+        summary = Record.as_dict(self)
+        del summary["letters"], summary["died"]
+        return {**summary, "left_out": dict(self.left_out), "selected": self.selected, "in_doubt": self.in_doubt}
 
 
 def digest_of(letters: Iterable[tuple[str, int, bool]]) -> str:
@@ -211,8 +215,10 @@ def chosen(tx: Tx, selection: Selection, actor: str) -> Iterator[list[tuple[int,
 
     after: str | None = None
     while True:
-        page, after = search.numbered_dead(tx, selection.filter, after, _PAGE)
-        if page := [(seq, letter) for seq, letter in page if sees(actor, letter.tenant, letter.event_type)]:
+        page, after = search.numbered_dead(tx, selection.filter, after, _PAGE_SIZE)
+        if page := [
+            (seq, dead_letter) for seq, dead_letter in page if sees(actor, dead_letter.tenant, dead_letter.event_type)
+        ]:
             yield page
         if after is None:
             return
@@ -239,11 +245,11 @@ def check_names(tx: Tx, selection: Selection, actor: str) -> None:
 
     Restricted actors skip the check, which would reveal names outside their scope.
     """
-    wanted = selection.filter
+    filters = selection.filter
     if sees_all(actor) and (
-        wrong := names.unknown(tx, destination=wanted.destination, handler=wanted.handler, tenant=wanted.tenant)
+        error := gate_names.unknown(tx, destination=filters.destination, handler=filters.handler, tenant=filters.tenant)
     ):
-        raise wrong
+        raise error
 
 
 class _PreviewBuilder:
@@ -252,8 +258,8 @@ class _PreviewBuilder:
     def __init__(self, ledger: Ledger, tx: Tx, selection: Selection, actor: str, besides: int, unpaused: bool) -> None:
         self.tx, self.selection, self.actor, self.besides = tx, in_scope(tx, selection, actor), actor, besides
         self.now = ledger.estimate()
-        self.destinations = {row.destination_id: row for row in registry.listed(tx, None)}
-        self.names = names.labels(tx, None if sees_all(actor) else tenants_of(actor))
+        self.destinations = {row.destination_id: row for row in destinations.listed(tx, None)}
+        self.names = gate_names.labels(tx, None if sees_all(actor) else tenants_of(actor))
         self.board = pauses.ActivePauses() if unpaused else pauses.board(tx, self.now)
         self.workers = [worker for worker in fleet.workers(tx, self.now) if not worker.silent]
         self.served = {route for worker in self.workers for route in worker.routes}
@@ -296,142 +302,172 @@ class _PreviewBuilder:
                     hint="narrow the selection, for example with --since",
                 )
         self._add_not_dead()
-        return self._result()
+        return self._build_preview()
 
     def _add_page(self, page: Sequence[tuple[int, DeadLetterView]]) -> None:
         seqs = [seq for seq, _ in page]
-        elsewhere = {row[0] for row in redrives.others(self.tx, self.now, self.besides, seqs)}
+        claimed_seqs = {row[0] for row in redrives.others(self.tx, self.now, self.besides, seqs)}
         if self.selection.deliveries:
             self.seqs.update(seqs)
         if self.versioned:
             for handler, version in self.tx.rows(sql("redrive_versions"), (int_array(self.tx, seqs),)):
                 self.failed_in.setdefault(handler, set()).add(version)
-        self.imported = foreign_letters.find(self.tx, [seq for seq, one in page if one.destination in self.queues])
-        returns = self._replay_counts(page)
-        for seq, letter in page:
-            self._add(seq, letter, returns.get(seq, letter.generation), elsewhere=seq in elsewhere)
+        self.imported = foreign_letters.find(
+            self.tx, [seq for seq, dead_letter in page if dead_letter.destination in self.queues]
+        )
+        replay_counts = self._replay_counts(page)
+        for seq, dead_letter in page:
+            self._add_dead_letter(
+                seq, dead_letter, replay_counts.get(seq, dead_letter.generation), elsewhere=seq in claimed_seqs
+            )
 
     def _replay_counts(self, page: Sequence[tuple[int, DeadLetterView]]) -> dict[int, int]:
         """Count earlier replays of the deliveries that may have reached the replay limit.
 
         A replay does not count if it was halted or ended before the delivery was attempted.
         """
-        often = [seq for seq, letter in page if letter.generation >= self.selection.generations or seq in self.imported]
-        if not often:
+        candidate_seqs = [
+            seq
+            for seq, dead_letter in page
+            if dead_letter.generation >= self.selection.generations or seq in self.imported
+        ]
+        if not candidate_seqs:
             return {}
-        return dict.fromkeys(often, 0) | dict(self.tx.rows(sql("redrive_returns"), (int_array(self.tx, often),)))
+        return dict.fromkeys(candidate_seqs, 0) | dict(
+            self.tx.rows(sql("redrive_returns"), (int_array(self.tx, candidate_seqs),))
+        )
 
     def _add_not_dead(self) -> None:
         """Count the explicitly listed deliveries that are not dead letters."""
-        for why, view in not_dead(self.tx, self.selection, self.seqs):
-            self.why[why] += 1
+        for reason, view in not_dead(self.tx, self.selection, self.seqs):
+            self.why[reason] += 1
             if view is not None:
                 self.tenants.setdefault(view.tenant)
                 self.event_types.setdefault(view.event_type or "")
                 group = view.destination, view.last_category or view.disposition
                 self.counts.setdefault(group, Counter())["matches"] += 1
 
-    def _result(self) -> PlanPreview:
+    def _build_preview(self) -> PlanPreview:
         groups = sorted(self.counts.items(), key=lambda item: (-item[1]["matches"], item[0]))
-        recognise = set[str]()
+        deduplicating = set[str]()
         if not isinstance(self.actor, Actor) or self.actor.event_types is None:  # the data covers all event types
-            recognise = {to for to, since in self.doubted.items() if registry.recognised(self.tx, to, since)}
-        died = tuple(self._died())
+            deduplicating = {
+                destination
+                for destination, since in self.doubted.items()
+                if destinations.recognised(self.tx, destination, since)
+            }
+        failures = tuple(self._failures_by_destination())
         return PlanPreview(
             groups=tuple(
                 PreviewGroup(
-                    to, category, n["matches"], n["matches"] - n["again"], n["again"], n["in_doubt"], to in recognise
+                    destination,
+                    category,
+                    counts["matches"],
+                    counts["matches"] - counts["again"],
+                    counts["again"],
+                    counts["in_doubt"],
+                    destination in deduplicating,
                 )
-                for (to, category), n in groups
+                for (destination, category), counts in groups
             ),
-            left_out={why.value: count for why, count in self.why.most_common()},
+            left_out={reason.value: count for reason, count in self.why.most_common()},
             tenants=tuple(self.tenants)[:LISTED],
             oldest_at=None if self.last is None else self.last.died_at,
             newest_at=None if self.first is None else self.first.died_at,
             sample=tuple(dict.fromkeys(self.sample.values())),
             digest=digest_of(self.named),
-            evidence=tuple(evidence(self.tx, self.now, died)),
+            evidence=tuple(evidence(self.tx, self.now, failures)),
             causes=tuple(self.causes),
-            destinations=tuple(sorted({self._name(to) for (to, _), n in self.counts.items() if n["again"]})),
+            destinations=tuple(
+                sorted(
+                    {
+                        self._display_name(destination)
+                        for (destination, _), counts in self.counts.items()
+                        if counts["again"]
+                    }
+                )
+            ),
             event_types=tuple(self.event_types)[:LISTED],
             returning=self.returning,
             applied=tuple(self.applied),
             letters=tuple(self.letters),
-            died=died,
+            died=failures,
             ambiguities=dict(self.ambiguities),
         )
 
-    def _add(self, seq: int, letter: DeadLetterView, returns: int, *, elsewhere: bool) -> None:
+    def _add_dead_letter(self, seq: int, dead_letter: DeadLetterView, replay_count: int, *, elsewhere: bool) -> None:
         """Count one dead letter as eligible or excluded."""
-        self.tenants.setdefault(letter.tenant)
-        self.event_types.setdefault(letter.event_type or "")
-        policy = policy_of(self.tx, int(letter.policy_version))
-        registered = self.destinations.get(letter.destination)
+        self.tenants.setdefault(dead_letter.tenant)
+        self.event_types.setdefault(dead_letter.event_type or "")
+        policy = policy_of(self.tx, int(dead_letter.policy_version))
+        destination = self.destinations.get(dead_letter.destination)
         facts = ReplayEligibility(
-            effect=letter.effect,
-            generation=returns,
+            effect=dead_letter.effect,
+            generation=replay_count,
             elsewhere=elsewhere,
-            disabled=registered is not None and not registered.enabled,
-            paused=bool(self.board.over(letter.handler, letter.destination, letter.tenant)),
-            served=not self.served or (letter.handler, letter.envelope_version) in self.served,
-            recognised=not runs_user_code(letter.handler) or letter.ambiguity == Ambiguity.IDEMPOTENT,
+            disabled=destination is not None and not destination.enabled,
+            paused=bool(self.board.over(dead_letter.handler, dead_letter.destination, dead_letter.tenant)),
+            served=not self.served or (dead_letter.handler, dead_letter.envelope_version) in self.served,
+            recognised=not runs_user_code(dead_letter.handler) or dead_letter.ambiguity == Ambiguity.IDEMPOTENT,
         )
-        if registered is not None and registered.removed:
+        if destination is not None and destination.removed:
             facts = facts._replace(obstacle=ExclusionReason.DESTINATION_REMOVED)
         imported = self.imported.get(seq)
         if imported is not None:
-            facts = self._with_import(facts, letter, imported)
-        why = left_out(facts, policy, doubts_settled=self.selection.doubts_settled, most=self.selection.generations)
-        count = self.counts.setdefault((letter.destination, letter.category), Counter())
-        count["matches"] += 1
-        if why is not None:
-            self.why[why] += 1
-            if why is ExclusionReason.APPLIED and len(self.applied) < NAMED:
-                self.applied.append(letter.delivery)
+            facts = self._with_import(facts, dead_letter, imported)
+        exclusion = left_out(
+            facts, policy, doubts_settled=self.selection.doubts_settled, most=self.selection.generations
+        )
+        group_counts = self.counts.setdefault((dead_letter.destination, dead_letter.category), Counter())
+        group_counts["matches"] += 1
+        if exclusion is not None:
+            self.why[exclusion] += 1
+            if exclusion is ExclusionReason.APPLIED and len(self.applied) < NAMED:
+                self.applied.append(dead_letter.delivery)
             return
-        doubt = letter.ambiguous
-        if letter.ambiguity is not None:
-            self.ambiguities[str(letter.ambiguity)] += 1
-        count["again"] += 1
-        count["in_doubt"] += doubt
-        self.letters.append((letter.number, seq, doubt))
-        self.named.append((letter.delivery, letter.generation, doubt))
-        self.returning += letter.generation > 0 or facts.generation > 0
-        self.causes.setdefault(letter.cause)
-        self.handlers.setdefault(letter.destination, set()).add(letter.handler)
-        self.died[letter.destination] = max(letter.died_at, self.died.get(letter.destination, 0))
-        self.first = self.first or letter
-        self.last = letter
-        self.sample.setdefault("newest", letter.delivery)
-        self.sample["oldest"] = letter.delivery
-        if doubt:
-            self.sample.setdefault("in doubt", letter.delivery)
-            since = self.doubted.get(letter.destination, letter.first_queued_at)
-            self.doubted[letter.destination] = min(since, letter.first_queued_at)
+        in_doubt = dead_letter.ambiguous
+        if dead_letter.ambiguity is not None:
+            self.ambiguities[str(dead_letter.ambiguity)] += 1
+        group_counts["again"] += 1
+        group_counts["in_doubt"] += in_doubt
+        self.letters.append((dead_letter.number, seq, in_doubt))
+        self.named.append((dead_letter.delivery, dead_letter.generation, in_doubt))
+        self.returning += dead_letter.generation > 0 or facts.generation > 0
+        self.causes.setdefault(dead_letter.cause)
+        self.handlers.setdefault(dead_letter.destination, set()).add(dead_letter.handler)
+        self.died[dead_letter.destination] = max(dead_letter.died_at, self.died.get(dead_letter.destination, 0))
+        self.first = self.first or dead_letter
+        self.last = dead_letter
+        self.sample.setdefault("newest", dead_letter.delivery)
+        self.sample["oldest"] = dead_letter.delivery
+        if in_doubt:
+            self.sample.setdefault("in doubt", dead_letter.delivery)
+            since = self.doubted.get(dead_letter.destination, dead_letter.first_queued_at)
+            self.doubted[dead_letter.destination] = min(since, dead_letter.first_queued_at)
 
     def _with_import(
-        self, facts: ReplayEligibility, letter: DeadLetterView, imported: ImportedDeadLetter
+        self, facts: ReplayEligibility, dead_letter: DeadLetterView, imported: ImportedDeadLetter
     ) -> ReplayEligibility:
         """Add the facts about an imported message: its earlier replays, its expiry and its origin's settings."""
-        origin = foreign_letters.origin_of(self.queues, letter.destination, imported.origin)
+        origin = foreign_letters.origin_of(self.queues, dead_letter.destination, imported.origin)
         wants_copies = self.selection.deliveries or self.selection.filter.category == Category.POSSIBLE_COPY
         obstacle = None
         if origin is None:
             obstacle = ExclusionReason.UNKNOWN_ORIGIN
         elif imported.expires_at is not None and imported.expires_at <= self.now:
             obstacle = ExclusionReason.TASK_EXPIRED
-        elif letter.category == Category.POSSIBLE_COPY and not wants_copies:
+        elif dead_letter.category == Category.POSSIBLE_COPY and not wants_copies:
             obstacle = ExclusionReason.POSSIBLE_COPY
         idempotent = origin is not None and bool(origin.idempotent)
         return facts._replace(generation=facts.generation + imported.replays, recognised=idempotent, obstacle=obstacle)
 
-    def _died(self) -> Iterator[FailureBaseline]:
+    def _failures_by_destination(self) -> Iterator[FailureBaseline]:
         for destination, newest_at in sorted(self.died.items()):
             handlers = sorted(self.handlers[destination])
             failed_in = {handler: sorted(self.failed_in.get(handler, ()), key=str) for handler in handlers}
-            yield FailureBaseline(destination, self._name(destination), newest_at, failed_in)
+            yield FailureBaseline(destination, self._display_name(destination), newest_at, failed_in)
 
-    def _name(self, destination: str) -> str:
+    def _display_name(self, destination: str) -> str:
         """Return a destination's unique display name, or the handler names for jobs without a destination."""
         handlers = sorted(self.handlers.get(destination, ()))
         return self.names.get(destination, destination) or f"handler {', '.join(handlers)}"

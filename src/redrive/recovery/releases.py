@@ -36,7 +36,7 @@ from redrive.recovery.obstacles import Obstacle, Scanner, describe
 from redrive.recovery.plans import audit_facts, begin_release
 from redrive.recovery.steps import LOOK_S, StepResult, halt, set_state, step, take_back
 
-_LOCKED_S: Final = 1.0
+_LOCK_WAIT_S: Final = 1.0
 """How long a halt waits for deliveries that other transactions have locked."""
 _RETRY_S: Final = 0.02
 """Seconds between attempts to withdraw locked deliveries."""
@@ -61,7 +61,7 @@ class Releases:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
         self._scanner = Scanner()
-        self._advanced: dict[str, ReplayProgress] = {}
+        self._last_progress: dict[str, ReplayProgress] = {}
         """Each replay's progress at the last call of :meth:`advance`."""
 
     # Operator actions
@@ -84,7 +84,7 @@ class Releases:
         self._check_fixed(redrive_id, actor, attended)
 
         def write(tx: Tx, now: int) -> RedriveView:
-            view = self._locked(tx, redrive_id, actor)
+            view = self._lock_replay(tx, redrive_id, actor)
             if view.standing(now) is not ReplayState.PLANNED:
                 raise Conflict(
                     f"cannot start: the replay is {view.standing(now)}", param="id", hint=f"redrive plan show {view.id}"
@@ -116,7 +116,7 @@ class Releases:
             Conflict: The replay is not running.
         """
         check_reason(reason)
-        self._take_back({redrive_id: self._stop(redrive_id, reason, actor)})
+        self._withdraw_locked({redrive_id: self._stop(redrive_id, reason, actor)})
         return self._ledger.read_sync(lambda tx: redrives.found(tx, redrive_id))
 
     @operation(
@@ -136,7 +136,7 @@ class Releases:
         """
         check_reason(reason)
         halted: dict[str, set[int]] = {}
-        busy: LedgerBusy | None = None
+        busy_error: LedgerBusy | None = None
         for redrive_id, state in self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live"))):
             if state == ReplayState.RELEASING:
                 try:
@@ -144,10 +144,10 @@ class Releases:
                 except (Conflict, NotFound):
                     continue  # already ended or halted, or outside the actor's scope
                 except LedgerBusy as exc:
-                    busy = exc
-        self._take_back(halted)
-        if busy is not None:
-            raise busy
+                    busy_error = exc
+        self._withdraw_locked(halted)
+        if busy_error is not None:
+            raise busy_error
         if any(
             lookup.shares_replay(actor, view) and not lookup.sees_replay(actor, view) for view in self.list_running()
         ):
@@ -166,25 +166,30 @@ class Releases:
         """Halt one replay and return the seqs of its deliveries that other transactions have locked."""
 
         def write(tx: Tx, now: int) -> set[int]:
-            view = self._locked(tx, redrive_id, actor)
+            view = self._lock_replay(tx, redrive_id, actor)
             if view.state is not ReplayState.RELEASING:
                 raise Conflict(f"nothing to halt: the replay is {view.standing(now)}", param="id")
             return halt(tx, now, view, actor, reason)
 
         return self._ledger.transact_sync(write, "operator")
 
-    def _take_back(self, stopped: Mapping[str, set[int]]) -> None:
+    def _withdraw_locked(self, stopped: Mapping[str, set[int]]) -> None:
         """Finish stopping replays by withdrawing the unstarted deliveries that were locked on the first try.
 
         Gives up after one second, because a longer lock means that the handler has started.
         """
-        locked, end = {one: seqs for one, seqs in stopped.items() if seqs}, time.monotonic() + _LOCKED_S
-        while locked and time.monotonic() < end:
+        locked, deadline = (
+            {redrive_id: seqs for redrive_id, seqs in stopped.items() if seqs},
+            time.monotonic() + _LOCK_WAIT_S,
+        )
+        while locked and time.monotonic() < deadline:
             time.sleep(_RETRY_S)
-            for one, seqs in list(locked.items()):
-                locked[one] = seqs & self._ledger.transact_sync(partial(take_back, redrive_id=one), "operator")
-                if not locked[one]:
-                    del locked[one]
+            for redrive_id, seqs in list(locked.items()):
+                locked[redrive_id] = seqs & self._ledger.transact_sync(
+                    partial(take_back, redrive_id=redrive_id), "operator"
+                )
+                if not locked[redrive_id]:
+                    del locked[redrive_id]
 
     @operation(Role.OPERATOR, "manage replays", BY_EVENT_TYPE, post("/redrives/{redrive}/resume", "resume_redrive"))
     def resume(
@@ -214,7 +219,7 @@ class Releases:
         self._check_fixed(redrive_id, actor, attended)
 
         def write(tx: Tx, now: int) -> RedriveView:
-            view = self._locked(tx, redrive_id, actor)
+            view = self._lock_replay(tx, redrive_id, actor)
             if view.standing(now) is not ReplayState.HALTED:
                 raise Conflict(f"cannot resume: the replay is {view.standing(now)}", param="id")
             if not view.may_resume(now):
@@ -224,7 +229,7 @@ class Releases:
                     hint=f"end the replay, then create a new plan: redrive release end {view.id} --reason ...",
                 )
             if rate is not None:
-                self._pace(tx, view, rate)
+                self._apply_rate(tx, view, rate)
             tx.run(sql("redrive_resumed"), (view.number,))
             set_state(tx, now, view, ReplayState.RELEASING, actor, reason, "redrive.resume", rate)
             return redrives.found(tx, redrive_id)
@@ -247,11 +252,11 @@ class Releases:
         check_reason(reason)
 
         def write(tx: Tx, now: int) -> RedriveView:
-            view = self._locked(tx, redrive_id, actor)
+            view = self._lock_replay(tx, redrive_id, actor)
             if view.standing(now).over:
                 raise Conflict(f"cannot change the rate: the replay is {view.standing(now)}", param="id")
-            self._pace(tx, view, rate)
-            before, after = (audit_facts(digest=view.digest, rate=one) for one in (view.pace, rate))
+            self._apply_rate(tx, view, rate)
+            before, after = (audit_facts(digest=view.digest, rate=pace) for pace in (view.pace, rate))
             append_audit(tx, now, actor, "redrive.rate", view.id, reason, before, after)
             return redrives.found(tx, redrive_id)
 
@@ -272,15 +277,15 @@ class Releases:
         check_reason(reason)
 
         def write(tx: Tx, now: int) -> set[int]:
-            view = self._locked(tx, redrive_id, actor)
+            view = self._lock_replay(tx, redrive_id, actor)
             if view.standing(now).over:
                 raise Conflict(f"nothing to end: the replay is {view.standing(now)}", param="id")
             set_state(tx, now, view, ReplayState.ENDED, actor, reason, "redrive.end")
-            others = halting.withdraw(tx, now, view, ReplayState.ENDED, actor, reason)
+            locked_seqs = halting.withdraw(tx, now, view, ReplayState.ENDED, actor, reason)
             tx.run(sql("redrive_end"), (view.number, ReplayState.ENDED, now))
-            return others
+            return locked_seqs
 
-        self._take_back({redrive_id: self._ledger.transact_sync(write, "operator")})
+        self._withdraw_locked({redrive_id: self._ledger.transact_sync(write, "operator")})
         return self._ledger.read_sync(lambda tx: redrives.found(tx, redrive_id))
 
     @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
@@ -288,9 +293,11 @@ class Releases:
         """List the running replays that ``actor`` may access, oldest first."""
 
         def query(tx: Tx) -> list[RedriveView]:
-            live = [text_id for text_id, state in tx.rows(sql("redrive_live")) if state == ReplayState.RELEASING]
+            running_ids = [text_id for text_id, state in tx.rows(sql("redrive_live")) if state == ReplayState.RELEASING]
             return [
-                view for view in (redrives.found(tx, text_id) for text_id in live) if lookup.sees_replay(actor, view)
+                view
+                for view in (redrives.found(tx, text_id) for text_id in running_ids)
+                if lookup.sees_replay(actor, view)
             ]
 
         return self._ledger.read_sync(query)
@@ -302,7 +309,7 @@ class Releases:
         def query(tx: Tx) -> list[ReplayReasonCount]:
             steady(tx)
             rows = tx.rows(sql("redrive_reasons"), (lookup.replay(tx, actor, redrive_id).number,))
-            return [ReplayReasonCount(state, why or "", count, at) for state, why, count, at in rows]
+            return [ReplayReasonCount(state, reason or "", count, at) for state, reason, count, at in rows]
 
         return self._ledger.read_sync(query)
 
@@ -345,11 +352,11 @@ class Releases:
         if not attended:
             self._ledger.read_sync(query)
 
-    def _locked(self, tx: Tx, redrive_id: str, actor: str) -> RedriveView:
+    def _lock_replay(self, tx: Tx, redrive_id: str, actor: str) -> RedriveView:
         check_label(actor, "actor")
         return lookup.replay(tx, actor, redrive_id, lock=True)
 
-    def _pace(self, tx: Tx, view: RedriveView, rate: Rate) -> None:
+    def _apply_rate(self, tx: Tx, view: RedriveView, rate: Rate) -> None:
         if rate.interval_ns < view.rate.interval_ns:
             raise Conflict(
                 f"{rate} is faster than the planned rate of {view.rate}",
@@ -362,24 +369,30 @@ class Releases:
 
     def run(self, stop: threading.Event) -> None:
         """Advance all active replays until none is left or ``stop`` is set."""
-        pause, rests = 0.0, dict[tuple[str, str], float]()
-        while not stop.wait(pause):
-            live = self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))
-            if not live:
+        pause_s, rests = 0.0, dict[tuple[str, str], float]()
+        while not stop.wait(pause_s):
+            active_replays = self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))
+            if not active_replays:
                 return
             # A newly started or resumed replay is not in ``rests``, so it advances immediately.
-            rests = {(one, state): rests.get((one, state), 0.0) - pause for one, state in live}
-            rests |= {one: self.step(one[0]) for one, left in rests.items() if left <= 0.0}
-            pause = min(LOOK_S, *rests.values())
+            rests = {
+                (redrive_id, state): rests.get((redrive_id, state), 0.0) - pause_s
+                for redrive_id, state in active_replays
+            }
+            rests |= {key: self.step(key[0]) for key, remaining_s in rests.items() if remaining_s <= 0.0}
+            pause_s = min(LOOK_S, *rests.values())
 
     def advance(self) -> bool:
         """Advance every active replay once, and return whether an idle worker should wait for more deliveries."""
-        live = self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))
-        steps = {redrive_id: self._step(redrive_id) for redrive_id, _ in live}
-        before, self._advanced = self._advanced, {redrive_id: one.progress for redrive_id, one in steps.items()}
-        if before != self._advanced:
+        active_replays = self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))
+        steps = {redrive_id: self._step(redrive_id) for redrive_id, _ in active_replays}
+        previous_progress, self._last_progress = (
+            self._last_progress,
+            {redrive_id: step_result.progress for redrive_id, step_result in steps.items()},
+        )
+        if previous_progress != self._last_progress:
             return True
-        pauses = [one.pause_s for one in steps.values() if one.has_more]
+        pauses = [step_result.pause_s for step_result in steps.values() if step_result.has_more]
         time.sleep(min(pauses, default=0.0))
         return bool(pauses)
 
@@ -403,18 +416,18 @@ class Releases:
             actor: User whose permissions apply.
         """
         self._ledger.peek_sync(lambda tx: lookup.replay(tx, actor, redrive_id))
-        end = time.monotonic() + wait_s
+        deadline = time.monotonic() + wait_s
         released = -1
         while True:
-            pause = self.step(redrive_id)
+            pause_s = self.step(redrive_id)
             view = self._ledger.peek_sync(lambda tx: redrives.found(tx, redrive_id))
             seen(view)
             if view.released != released:
-                released, end = view.released, time.monotonic() + wait_s
-            settled = not view.progress.under_way and view.state is not ReplayState.RELEASING
-            if settled or stop.is_set() or time.monotonic() >= end:
+                released, deadline = view.released, time.monotonic() + wait_s
+            is_settled = not view.progress.under_way and view.state is not ReplayState.RELEASING
+            if is_settled or stop.is_set() or time.monotonic() >= deadline:
                 return view
-            stop.wait(min(pause, LOOK_S, max(0.0, end - time.monotonic())))
+            stop.wait(min(pause_s, LOOK_S, max(0.0, deadline - time.monotonic())))
 
     def step(self, redrive_id: str) -> float:
         """Advance a replay by one transaction and return the seconds until the next step is due."""

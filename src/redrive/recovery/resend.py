@@ -26,8 +26,7 @@ from redrive.ledger.queries.criteria import DeliveryFilter, refuse_empty
 from redrive.ledger.queries.receipts import Receipts
 from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import destinations as registry
-from redrive.ledger.tables import resends
+from redrive.ledger.tables import destinations, resends
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tables.resends import ResendItem, StoredEvent
@@ -37,7 +36,7 @@ from redrive.recovery.preview import LISTED, MOST, PlanPreview, PreviewGroup, di
 
 FILTERS: Final = ("tenant", "destination", "event_type", "event_id", "since", "until")
 OVERRIDES: Final = ("include_received", "doubts_settled")
-_PAGE: Final = 1000
+_PAGE_SIZE: Final = 1000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -108,9 +107,9 @@ class ResendPlanPreview(PlanPreview):
 
     def as_dict(self) -> dict[str, Any]:
         """Return a JSON-serializable summary, without ``copies``."""
-        shown = PlanPreview.as_dict(replace(self, copies=()))
-        del shown["copies"]
-        return {**shown, "selected": self.selected}
+        summary = PlanPreview.as_dict(replace(self, copies=()))
+        del summary["copies"]
+        return {**summary, "selected": self.selected}
 
 
 class _Match(NamedTuple):
@@ -137,16 +136,16 @@ class _Targets:
         """Load a destination into :attr:`rows`, and return the reason that it must not get an event, if any."""
         destination = copy.destination
         if destination not in self.rows:
-            row = registry.find(self._tx, destination)
+            row = destinations.find(self._tx, destination)
             if row is None or row.removed:
                 return ExclusionReason.DESTINATION_REMOVED
             self.rows[destination] = row
-            self._filters[destination] = registry.filters_of(self._tx, destination) or ["*"]
-        if not any(filter_matches(text, event_type) for text in self._filters[destination]):
+            self._filters[destination] = destinations.filters_of(self._tx, destination) or ["*"]
+        if not any(filter_matches(event_filter, event_type) for event_filter in self._filters[destination]):
             return ExclusionReason.UNSUBSCRIBED
-        return self._duplicate(copy) if copy.original is None else None
+        return self._duplicate_reason(copy) if copy.original is None else None
 
-    def _duplicate(self, copy: ResendItem) -> ExclusionReason | None:
+    def _duplicate_reason(self, copy: ResendItem) -> ExclusionReason | None:
         """Return the reason to exclude a backfilled event that the receiver got through another destination."""
         if self._selection.get("include_received"):
             return None
@@ -177,13 +176,13 @@ def survey(
 ) -> ResendPlanPreview:
     """Preview a resend. The items of the resend numbered ``besides`` stay eligible, and ``unpaused`` ignores pauses."""
     targets, board = _Targets(tx, selection.as_dict()), pauses.ActivePauses() if unpaused else pauses.board(tx, now)
-    elsewhere = set(map(tuple, tx.rows(sql("resend_planned"), (now, besides))))
+    already_planned = set(map(tuple, tx.rows(sql("resend_planned"), (now, besides))))
 
     def exclusion(match: _Match) -> ExclusionReason | None:
         destination = match.copy.destination
-        if why := match.excluded or targets.refuses(match.copy, match.event_type):
-            return why
-        if (match.copy.event, destination) in elsewhere:
+        if reason := match.excluded or targets.refuses(match.copy, match.event_type):
+            return reason
+        if (match.copy.event, destination) in already_planned:
             return ExclusionReason.ELSEWHERE
         if not targets.rows[destination].enabled:
             return ExclusionReason.DESTINATION_DISABLED
@@ -194,8 +193,8 @@ def survey(
     excluded, reasons, tenants = Counter[tuple[str, str]](), Counter[str](), set[str]()
     for match in _matches(tx, selection, actor):
         tenants.add(match.tenant)
-        if why := exclusion(match):
-            reasons[why.value] += 1
+        if reason := exclusion(match):
+            reasons[reason.value] += 1
             excluded[match.copy.destination, match.event_type] += 1
             continue
         eligible[match.copy.event, match.copy.destination] = match
@@ -232,7 +231,7 @@ def _matches(tx: Tx, selection: Resend, actor: str) -> Iterator[_Match]:
 
     if selection.deliveries:
         for delivery_id in dict.fromkeys(selection.deliveries):
-            yield _of_delivery(timeline.show(tx, lookup.delivery(tx, actor, delivery_id)))
+            yield _match_from_delivery(timeline.show(tx, lookup.delivery(tx, actor, delivery_id)))
         return
     selection = in_scope(selection, actor)
     target = None
@@ -251,7 +250,7 @@ def _matches(tx: Tx, selection: Resend, actor: str) -> Iterator[_Match]:
     )
     if selection.backfill and target is not None:
         for event in events.backfill(tx, filters, target.tenant, target.destination_id):
-            why = (
+            exclusion = (
                 ExclusionReason.ALREADY_SENT
                 if event.was_sent
                 else ExclusionReason.PAYLOAD_DELETED
@@ -259,32 +258,36 @@ def _matches(tx: Tx, selection: Resend, actor: str) -> Iterator[_Match]:
                 else None
             )
             copy = ResendItem(event.id, target.destination_id, None)
-            yield _Match(copy, target.tenant, event.event_type, event.accepted_at, why)
+            yield _Match(copy, target.tenant, event.event_type, event.accepted_at, exclusion)
         return
     after = None
     while True:
-        page = search.search_deliveries(tx, filters, after, _PAGE)
+        page = search.search_deliveries(tx, filters, after, _PAGE_SIZE)
         for view in page.items:
             if sees(actor, view.tenant, view.event_type):
-                yield _of_delivery(view)
+                yield _match_from_delivery(view)
         if (after := page.next) is None:
             return
 
 
-def _of_delivery(view: DeliveryView) -> _Match:
+def _match_from_delivery(view: DeliveryView) -> _Match:
     if view.event_id is None or view.event_type is None:
         raise InvalidInput(
             f"{view.id} is a job, and only webhooks can be resent",
             param="deliveries",
             hint="enqueue the job again with a new key",
         )
-    why = (
+    exclusion = (
         None
         if view.disposition in (Disposition.DELIVERED.label, Disposition.NO_OP.label)
         else ExclusionReason.NOT_DELIVERED
     )
     return _Match(
-        ResendItem(view.event_id, view.destination, view.id), view.tenant, view.event_type, view.first_queued_at, why
+        ResendItem(view.event_id, view.destination, view.id),
+        view.tenant,
+        view.event_type,
+        view.first_queued_at,
+        exclusion,
     )
 
 
@@ -292,10 +295,10 @@ def in_scope(selection: Resend, actor: str) -> Resend:
     """Confine a selection's filters to the actor's scope."""
     if selection.event_type is not None:
         lookup.event_type(actor, selection.event_type)
-    covered = lookup.tenants(actor, selection.tenant)
-    if selection.deliveries or covered is None or len(covered) != 1:
+    allowed_tenants = lookup.tenants(actor, selection.tenant)
+    if selection.deliveries or allowed_tenants is None or len(allowed_tenants) != 1:
         return selection
-    return replace(selection, tenant=min(covered))
+    return replace(selection, tenant=min(allowed_tenants))
 
 
 def freeze(tx: Tx, now: int, *, number: int, copies: Sequence[ResendItem], after: int) -> None:
@@ -307,13 +310,13 @@ def freeze(tx: Tx, now: int, *, number: int, copies: Sequence[ResendItem], after
 def changes(tx: Tx, now: int, view: RedriveView, actor: str) -> tuple[Mapping[str, int], Mapping[str, int], int]:
     """Compare a plan with the ledger, and return the fields of :class:`~redrive.recovery.plans.PlanDiff`."""
     targets, planned = _Targets(tx, view.selection), dict(resends.planned(tx, view))
-    checked = (targets.check(copy) for copy, state in planned.items() if state == "to_go")
-    gone = dict(Counter(result.value for result in checked if isinstance(result, ExclusionReason)))
+    check_results = (targets.check(copy) for copy, state in planned.items() if state == "to_go")
+    ineligible_counts = dict(Counter(result.value for result in check_results if isinstance(result, ExclusionReason)))
     if "deliveries" in view.selection:
-        return gone, {}, 0
+        return ineligible_counts, {}, 0
     selection = Resend(**{name: value for name, value in view.selection.items() if name != "resend"})
     current = survey(tx, now, selection, actor, view.number)
-    return gone, current.left_out, sum(copy not in planned for copy in current.copies)
+    return ineligible_counts, current.left_out, sum(copy not in planned for copy in current.copies)
 
 
 def release(tx: Tx, now: int, view: RedriveView, items: Sequence[ReleaseCandidate]) -> int:

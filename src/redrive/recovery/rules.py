@@ -61,5 +61,5 @@ def approve_over(
     append_audit(tx, now, actor, RULES, RULES, reason, _rule_json(before), _rule_json(most))
 
 
-def _rule_json(most: int | None) -> str:
-    return json.dumps({"approve_over": "never" if most is None else most})
+def _rule_json(threshold: int | None) -> str:
+    return json.dumps({"approve_over": "never" if threshold is None else threshold})

@@ -23,28 +23,28 @@ def send_twice(
     def send(attempt: int) -> str:
         request = lease._replace(attempt=attempt, fence=attempt)
         reason = f"deduplication rehearsal, request {attempt} of 2"
-        tried = probe.test(app.ledger, app.address_policy, destination, actor, reason, request)
-        responses.append(tried)
-        outcome = tried.outcome
+        probe_result = probe.test(app.ledger, app.address_policy, destination, actor, reason, request)
+        responses.append(probe_result)
+        outcome = probe_result.outcome
         return (
             f"request {attempt} with Webhook-Id {to_text('dlv', lease.delivery_id)}: "
             f"{outcome.status or 'no response'}, {outcome.kind} ({outcome.category})"
         )
 
-    def original() -> Iterator[str]:
+    def send_original() -> Iterator[str]:
         yield send(1)
         require(responses[0].delivered, f"check that the receiver is up and acknowledges {probe.EVENT_TYPE} events")
         require(not _is_duplicate(responses[0]), "the receiver reported a new event as a duplicate; check its key")
 
-    def duplicate() -> Iterator[str]:
+    def send_duplicate() -> Iterator[str]:
         yield send(2)
         yield from _compare(*responses, header=destination.settings.duplicate_header)
 
-    first = evaluate("accepted", "The receiver accepts a test event", original)
+    first = evaluate("accepted", "The receiver accepts a test event", send_original)
     show(first)
     name, title = "deduplicated", "The receiver recognizes the same event again"
     if first.status is RehearsalStatus.PASSED:
-        second = evaluate(name, title, duplicate)
+        second = evaluate(name, title, send_duplicate)
     else:
         second = RehearsalResult(name, title, RehearsalStatus.SKIPPED, problem="the second request was not sent")
     show(second)
@@ -60,14 +60,18 @@ def _compare(first: probe.ProbeResult, second: probe.ProbeResult, *, header: str
     if _is_duplicate(second):
         yield "the receiver reported the second request as a duplicate"
         return
-    one, other = first.observation, second.observation
-    if isinstance(one, Response) and isinstance(other, Response) and not (one.truncated or other.truncated):
-        yield f"the two response bodies are {'identical' if one.body == other.body else 'different'}"
+    first_response, second_response = first.observation, second.observation
+    if (
+        isinstance(first_response, Response)
+        and isinstance(second_response, Response)
+        and not (first_response.truncated or second_response.truncated)
+    ):
+        yield f"the two response bodies are {'identical' if first_response.body == second_response.body else 'different'}"
     raise Inconclusive(
         "the receiver accepted both requests without reporting a duplicate; "
         f"look for the Webhook-Id in its records, or have it respond to duplicates with {header}: true"
     )
 
 
-def _is_duplicate(tried: probe.ProbeResult) -> bool:
-    return Flag.RECEIVER_DUPLICATE in tried.outcome.flags
+def _is_duplicate(probe_result: probe.ProbeResult) -> bool:
+    return Flag.RECEIVER_DUPLICATE in probe_result.outcome.flags

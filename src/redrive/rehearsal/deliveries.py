@@ -29,22 +29,22 @@ def delivery(rig: RehearsalHarness) -> Iterator[str]:
             raise CheckFailed(f"{pause.actor} paused deliveries ({pause.reason}); rehearse after redrive resume")
     rig.start_workers(2)
     yield f"the receiver verified the signature of {rig.delivered(rig.publish('first')).id}"
-    rig.finished(_rejected(rig))  # published now, so that it has the whole outage and replay in which to return
+    rig.finished(_publish_rejected(rig))  # published now, so that it has the whole outage and replay in which to return
 
 
 def rejection(rig: RehearsalHarness) -> Iterator[str]:
     """Publish the rejected event again, and check that it was sent only once."""
     rig.point(WORKING)
-    sent = _rejected(rig)
+    sent = _publish_rejected(rig)
     rig.sleep(POLICY.base / 1e6)
     rig.delivered(rig.publish("after-rejection"))
     count = len(rig.receiver.requests(sent.key))
     require(count == 1, f"{sent.id} was sent {count} times although the receiver rejected it with 422")
-    letters = rig.app.operations.dead_letters(
+    dead_letters = rig.app.operations.dead_letters(
         DeadLetterFilter(deliveries=[sent.id], cause=DeadLetterCause.PERMANENT.value)
     ).items
-    require(letters, f"{sent.id} has no open dead letter with the cause {DeadLetterCause.PERMANENT}")
-    age_s = (rig.app.ledger.estimate() - letters[0].died_at) / 1e6
+    require(dead_letters, f"{sent.id} has no open dead letter with the cause {DeadLetterCause.PERMANENT}")
+    age_s = (rig.app.ledger.estimate() - dead_letters[0].died_at) / 1e6
     yield f"{sent.id} got 422 and became a dead letter ({DeadLetterCause.PERMANENT})"
     yield f"no second request in {age_s:.1f} s, although the event was published again"
 
@@ -55,7 +55,7 @@ def lost_response(rig: RehearsalHarness) -> Iterator[str]:
     sent = rig.publish("lost-response", Behaviour.DROP)
     rig.delivered(sent)
     attempts = rig.app.operations.attempts(sent.id)
-    yield _history(rig, sent)
+    yield _describe_attempts(rig, sent)
     require(attempts[0].outcome == OutcomeKind.UNKNOWN, "the lost response was not recorded as an unknown outcome")
     require(attempts[-1].category == Category.RECEIVER_DUPLICATE, "the retry was not recorded as a duplicate")
 
@@ -64,7 +64,7 @@ def competition(rig: RehearsalHarness) -> Iterator[str]:
     """Make one worker claim while the other holds a lease, then let both race for single deliveries."""
     rig.point(WORKING)
     rig.start_workers(2)
-    held = _in_flight(rig, "contested")
+    held = _publish_in_flight(rig, "contested")
     later = rig.publish("after-contested")
 
     def is_stolen() -> bool:
@@ -76,8 +76,8 @@ def competition(rig: RehearsalHarness) -> Iterator[str]:
     require(_only_worker(rig, held) != _only_worker(rig, later), "only one of the two workers claimed deliveries")
     yield f"one worker held {held.id}; the other skipped it and claimed the next"
     wins = Counter(_only_worker(rig, rig.publish(f"race-{number}")) for number in range(_RACES))
-    most = max(wins.values())
-    yield f"{_RACES} races for a single delivery (won {most} to {_RACES - most}) made one request each"
+    top_wins = max(wins.values())
+    yield f"{_RACES} races for a single delivery (won {top_wins} to {_RACES - top_wins}) made one request each"
 
 
 def killed_worker(rig: RehearsalHarness) -> Iterator[str]:
@@ -85,7 +85,7 @@ def killed_worker(rig: RehearsalHarness) -> Iterator[str]:
     rig.stop_workers()
     rig.point(WORKING)
     (victim,) = rig.start_workers(1, _SHORT_LEASE_S)
-    sent = _in_flight(rig, "killed-worker")
+    sent = _publish_in_flight(rig, "killed-worker")
     victim.kill()
     rig.receiver.may_respond.set()
     yield f"killed worker {victim.name} with SIGKILL during its {_SHORT_LEASE_S:g} s lease"
@@ -98,16 +98,16 @@ def killed_worker(rig: RehearsalHarness) -> Iterator[str]:
     rig.wait("the lease to expire", is_reaped, every_s=0.25)
     rig.delivered(sent)
     attempts = rig.app.operations.attempts(sent.id)
-    yield _history(rig, sent)
-    require(any(one.category == Category.WORKER_LOST for one in attempts), "the lost attempt was not recorded")
+    yield _describe_attempts(rig, sent)
+    require(any(attempt.category == Category.WORKER_LOST for attempt in attempts), "the lost attempt was not recorded")
     require(attempts[-1].worker == successor.name, "the next worker did not retry the delivery")
 
 
-def _rejected(rig: RehearsalHarness) -> RehearsalEvent:
+def _publish_rejected(rig: RehearsalHarness) -> RehearsalEvent:
     return rig.publish("rejected", Behaviour.REJECT)
 
 
-def _in_flight(rig: RehearsalHarness, key: str) -> RehearsalEvent:
+def _publish_in_flight(rig: RehearsalHarness, key: str) -> RehearsalEvent:
     """Publish an event, and return once the receiver has applied it and is withholding the response."""
     rig.receiver.may_respond.clear()
     sent = rig.publish(key, Behaviour.HOLD)
@@ -119,11 +119,11 @@ def _only_worker(rig: RehearsalHarness, sent: RehearsalEvent) -> str | None:
     """Require that a delivery succeeds with a single request, and return the worker that sent it."""
     rig.delivered(sent)
     attempts, requests = rig.app.operations.attempts(sent.id), rig.receiver.requests(sent.key)
-    require(len(attempts) == len(requests) == 1, f"expected a single request for {_history(rig, sent)}")
+    require(len(attempts) == len(requests) == 1, f"expected a single request for {_describe_attempts(rig, sent)}")
     return attempts[0].worker
 
 
-def _history(rig: RehearsalHarness, sent: RehearsalEvent) -> str:
-    outcomes = ", ".join(f"{one.outcome} ({one.category})" for one in rig.app.operations.attempts(sent.id))
+def _describe_attempts(rig: RehearsalHarness, sent: RehearsalEvent) -> str:
+    outcomes = ", ".join(f"{attempt.outcome} ({attempt.category})" for attempt in rig.app.operations.attempts(sent.id))
     requests, effects = len(rig.receiver.requests(sent.key)), rig.receiver.effects[sent.key]
     return f"{sent.id}: {outcomes}; requests: {requests}, effects: {effects}"

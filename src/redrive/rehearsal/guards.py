@@ -30,20 +30,20 @@ def locked(ledger: Ledger, sleep: Callable[[float], None], note: Callable[[str],
                 break
         else:
             raise Conflict("another rehearsal is running on this ledger", hint="try again when it has finished")
-    done = threading.Event()
+    stop_renewing = threading.Event()
 
     def renew() -> None:
-        while not done.wait(_RENEW_S):
+        while not stop_renewing.wait(_RENEW_S):
             with contextlib.suppress(RedriveError):  # the checks report a ledger outage
                 take_turn(ledger, _LOCK, 0)
 
-    renewing = threading.Thread(target=renew, daemon=True, name="rehearsal lock")
-    renewing.start()
+    renew_thread = threading.Thread(target=renew, daemon=True, name="rehearsal lock")
+    renew_thread.start()
     try:
         yield
     finally:
-        done.set()
-        renewing.join()
+        stop_renewing.set()
+        renew_thread.join()
         with contextlib.suppress(RedriveError):  # the lock expires
             give_up_turn(ledger, _LOCK)
 
@@ -62,7 +62,11 @@ def deferred_signals() -> Iterator[Callable[[float], None]]:
             raise KeyboardInterrupt
 
     with contextlib.ExitStack() as stack:
-        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            if number is not signal.SIGHUP or signal.getsignal(number) is not signal.SIG_IGN:  # respect nohup
-                stack.callback(signal.signal, number, signal.signal(number, lambda one, _: received.append(one)))
+        for signum in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            if signum is not signal.SIGHUP or signal.getsignal(signum) is not signal.SIG_IGN:  # respect nohup
+                stack.callback(
+                    signal.signal,
+                    signum,
+                    signal.signal(signum, lambda received_signum, _: received.append(received_signum)),
+                )
         yield sleep

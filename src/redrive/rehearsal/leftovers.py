@@ -25,7 +25,7 @@ from redrive.webhooks.destinations import Destinations
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.settings import DestinationSettings
 
-_PARKED: Final = DestinationSettings("https://rehearsal.invalid/", event_types=(EVENT_TYPE,))
+_PARKED_SETTINGS: Final = DestinationSettings("https://rehearsal.invalid/", event_types=(EVENT_TYPE,))
 """The destinations' settings between runs. Disabling them instead would trigger the alert for stopped destinations."""
 
 
@@ -35,24 +35,24 @@ def clean_up(app: Redrive, reason: str) -> Iterator[str]:
     for replay in replays:
         with contextlib.suppress(Conflict):  # already ended
             app.releases.end(replay.id, reason=reason, actor=actor())
-    pending = _pending(app)
+    pending = _pending_ids(app)
     for delivery_id in pending:
         with contextlib.suppress(Conflict):  # expired in the meantime
             app.operations.cancel(delivery_id, reason=reason, actor=actor())
         app.ledger.transact_sync(partial(_revoke_lease, delivery_id))
     for replay in replays:
         app.releases.step(replay.id)  # records the outcomes of its last deliveries
-    if letters := _dead_letters(app):
-        app.dead_letters.discard(Selection(deliveries=tuple(letters)), reason=reason, actor=actor())
+    if dead_letters := _dead_letters(app):
+        app.dead_letters.discard(Selection(deliveries=tuple(dead_letters)), reason=reason, actor=actor())
     if workers := [worker.name for worker in app.operations.workers() if worker.routes == ROUTES]:
         app.ledger.transact_sync(lambda tx, now: tx.many(sql("worker_killed"), [(name, now) for name in workers]))
     _park_destinations(app, reason)
-    if replays or pending or letters:
+    if replays or pending or dead_letters:
         yield (
-            f"dead letters discarded: {len(letters)}, deliveries cancelled: {len(pending)}, "
+            f"dead letters discarded: {len(dead_letters)}, deliveries cancelled: {len(pending)}, "
             f"replays ended: {len(replays)}"
         )
-    remaining = [*(replay.id for replay in _open_replays(app)), *_pending(app), *_dead_letters(app)]
+    remaining = [*(replay.id for replay in _open_replays(app)), *_pending_ids(app), *_dead_letters(app)]
     require(not remaining, f"still open: {', '.join(remaining)}; run redrive rehearse again")
     yield "the rehearsal's tenants have no open dead letter, pending delivery or active replay"
 
@@ -60,18 +60,24 @@ def clean_up(app: Redrive, reason: str) -> Iterator[str]:
 def _open_replays(app: Redrive) -> list[RedriveView]:
     """Return the unfinished replays that involve only the rehearsal's tenants."""
     now = app.ledger.estimate()
-    return [one for one in app.plans.list(actor=actor()) if not one.standing(now).over or one.progress.under_way]
+    return [
+        replay for replay in app.plans.list(actor=actor()) if not replay.standing(now).over or replay.progress.under_way
+    ]
 
 
-def _pending(app: Redrive) -> list[str]:
+def _pending_ids(app: Redrive) -> list[str]:
     unfinished = (Disposition.WAITING, Disposition.LEASED)
     filters = [DeliveryFilter(tenant=tenant, event_type=EVENT_TYPE, dispositions=unfinished) for tenant in TENANTS]
-    return [view.id for one in filters for view in app.operations.search(one, limit=MAX_PAGE).items]
+    return [view.id for tenant_filter in filters for view in app.operations.search(tenant_filter, limit=MAX_PAGE).items]
 
 
 def _dead_letters(app: Redrive) -> list[str]:
     filters = [DeadLetterFilter(tenant=tenant, event_type=EVENT_TYPE) for tenant in TENANTS]
-    return [letter.delivery for one in filters for letter in app.operations.dead_letters(one, limit=MAX_PAGE).items]
+    return [
+        dead_letter.delivery
+        for tenant_filter in filters
+        for dead_letter in app.operations.dead_letters(tenant_filter, limit=MAX_PAGE).items
+    ]
 
 
 def _revoke_lease(delivery_id: str, tx: Tx, now: int) -> None:
@@ -81,5 +87,8 @@ def _revoke_lease(delivery_id: str, tx: Tx, now: int) -> None:
 def _park_destinations(app: Redrive, reason: str) -> None:
     registry = Destinations(app.ledger, AddressPolicy())
     for tenant in TENANTS:
-        if any(one.name == tenant and one.settings.url != _PARKED.url for one in registry.list(tenant=tenant)):
-            registry.update(tenant, _PARKED, tenant=tenant, actor=administrator(), reason=reason)
+        if any(
+            destination.name == tenant and destination.settings.url != _PARKED_SETTINGS.url
+            for destination in registry.list(tenant=tenant)
+        ):
+            registry.update(tenant, _PARKED_SETTINGS, tenant=tenant, actor=administrator(), reason=reason)

@@ -28,7 +28,7 @@ def check(rig: RehearsalHarness) -> Iterator[str]:
     if mechanism == DATABASE:
         yield f"database (no broker); other workers on this ledger: {len(rig.app.operations.workers())}"
         return
-    private = private_queue(mechanism, environment)
+    private_url = private_queue(mechanism, environment)
     with asyncio.Runner() as runner, contextlib.ExitStack() as stack:
 
         def connect(url: str) -> TicketBroker:
@@ -37,7 +37,7 @@ def check(rig: RehearsalHarness) -> Iterator[str]:
             return broker
 
         yield f"{redacted(mechanism)} is reachable; tickets waiting: {runner.run(connect(mechanism).depth())}"
-        queue = connect(private)
+        queue = connect(private_url)
         try:
             runner.run(queue.send(1))
         except RedriveError as exc:
@@ -48,5 +48,5 @@ def check(rig: RehearsalHarness) -> Iterator[str]:
                 f"to rehearse with SQS tickets, create {queue.where} and grant access to it; this run polls the ledger"
             ) from None
         rig.wait(f"a ticket from {queue.where}", lambda: runner.run(queue.take(1)))
-    rig.mechanism = private
+    rig.mechanism = private_url
     yield f"sent and received a ticket on {queue.where}, which the rehearsal's workers use"

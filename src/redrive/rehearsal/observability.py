@@ -21,12 +21,12 @@ def metrics(rig: RehearsalHarness) -> Iterator[str]:
     for tenant in TENANTS:
         rig.delivered(rig.publish(f"metrics-{tenant}", tenant=tenant))
 
-    def risen() -> Counter[str] | None:
+    def counts_if_risen() -> Counter[str] | None:
         after = _deliveries_counted(rig)
         labels = [name if name in after else OTHER for name in TENANTS]
         return after if all(after[label] > before[label] for label in labels) else None
 
-    after = rig.wait("redrive_attempts_total to rise for both destinations", risen, every_s=1.0)
+    after = rig.wait("redrive_attempts_total to rise for both destinations", counts_if_risen, every_s=1.0)
     for name in TENANTS:
         if name not in after:
             raise Inconclusive(f'only {PLACES} destinations get their own label; {name} is counted as "{OTHER}"')

@@ -25,7 +25,7 @@ from redrive.rehearsal.rig import POLICY, RehearsalEvent, RehearsalHarness
 EVENTS: Final = 4
 """Few enough that two rehearsals in an hour stay under the bundled dead-letter alert."""
 _RATE: Final = Rate.parse("1/s")
-_SLOWEST: Final = Rate.parse("10/min")
+_MIN_RATE: Final = Rate.parse("10/min")
 _TOLERANCE: Final = 0.9
 """The share of a delay that the receiver must observe, since its clock is not the ledger's."""
 _STEP_S: Final = 0.1
@@ -35,7 +35,7 @@ _SELECTION: Final = Selection(DeadLetterFilter(tenant=TENANT, event_type=EVENT_T
 def role_and_rate(rules: RecoveryRules) -> tuple[Role, Rate]:
     """Return the lowest role that may complete the replay in a short time, and the rate for it to use."""
     for role, ceiling in ((Role.OPERATOR, rules.operator), (Role.APPROVER, rules.approver)):
-        if ceiling.deliveries >= EVENTS and ceiling.rate.per_second >= _SLOWEST.per_second:
+        if ceiling.deliveries >= EVENTS and ceiling.rate.per_second >= _MIN_RATE.per_second:
             return role, min(_RATE, ceiling.rate, key=lambda rate: rate.per_second)
     return Role.ADMIN, _RATE
 
@@ -62,7 +62,10 @@ class OutageDrill:
             view = rig.finished(sent)
             requests = rig.receiver.requests(sent.key, path=BROKEN)
             require(len(requests) > 1, f"{sent.id} ended as {view.disposition} without a retry")
-            require({one.delivery_id for one in requests} == {sent.id}, f"{sent.id} was sent with another Webhook-Id")
+            require(
+                {request.delivery_id for request in requests} == {sent.id},
+                f"{sent.id} was sent with another Webhook-Id",
+            )
             delays = []
             for attempt, (before, after) in enumerate(pairwise(requests), 1):
                 delay, backoff = after.at - before.at, POLICY.max_delay(attempt) / 1e6
@@ -74,7 +77,8 @@ class OutageDrill:
     def dead_letter(self) -> Iterator[str]:
         """Compare the requests and dead letters with the retry budget."""
         causes = {
-            letter.delivery: letter.cause for letter in self._app.operations.dead_letters(_SELECTION.filter).items
+            dead_letter.delivery: dead_letter.cause
+            for dead_letter in self._app.operations.dead_letters(_SELECTION.filter).items
         }
         for sent in self._events:
             count = len(self._rig.receiver.requests(sent.key, path=BROKEN))
@@ -91,7 +95,7 @@ class OutageDrill:
     def correction(self) -> Iterator[str]:
         """Correct the destination's URL, and preview the replay."""
         if DeadLetterCause.ATTEMPTS_EXHAUSTED in self._rules.proof_for:
-            yield _refused("planning without evidence of a fix", Conflict, self._plan)
+            yield _require_refusal("planning without evidence of a fix", Conflict, self._plan)
         self._rig.point(WORKING)
         preview = self._app.plans.preview(_SELECTION, actor=self._actor)
         require(
@@ -111,13 +115,13 @@ class OutageDrill:
         yield f"your rules {rule}, so it is {'required' if is_required else 'optional'} here"
         require(plan.needs_approval == is_required, "the plan does not follow the approval threshold")
         if is_required:
-            yield _refused("starting without approval", Conflict, self._start)
+            yield _require_refusal("starting without approval", Conflict, self._start)
 
         def approve(name: str) -> RedriveView:
             approver = actor(name, Role.APPROVER)
             return self._app.plans.approve(plan.id, reason=self._rig.reason, actor=approver, digest=plan.digest)
 
-        refusal = _refused("approval by the author", Forbidden, lambda: approve(OPERATOR))
+        refusal = _require_refusal("approval by the author", Forbidden, lambda: approve(OPERATOR))
         yield f"{refusal}; {approve(APPROVER).approver} approved"
 
     def halt(self) -> Iterator[str]:
@@ -126,21 +130,21 @@ class OutageDrill:
         # The unanswered canary stops the replay from finishing before the halt, however slow this process is.
         rig.receiver.may_respond.clear()
         self._start()
-        self._advance("the replay's first request", lambda _: self._replayed())
+        self._advance("the replay's first request", lambda _: self._replayed_requests())
         releases.halt(self._replay_id, reason=rig.reason, actor=self._actor)
         rig.receiver.may_respond.set()
         self._advance("the replay's first outcome", lambda replay: replay.progress.ended)
         halted_at = time.monotonic()
-        other = rig.delivered(rig.publish("during-halt", tenant=OTHER_TENANT))
+        other_delivery = rig.delivered(rig.publish("during-halt", tenant=OTHER_TENANT))
         replay = self._advance("the halt", lambda _: time.monotonic() > halted_at + 2 / self._rate.per_second)
-        count = max(len(self._replayed()), replay.released)
+        count = max(len(self._replayed_requests()), replay.released)
         require(count == 1, f"the replay went from 1 to {count} deliveries after it was halted")
         yield f"halted at 1 of {EVENTS}; no replayed request in the next {time.monotonic() - halted_at:.1f} s"
-        yield f"meanwhile, {OTHER_TENANT} received {other.id}"
+        yield f"meanwhile, {OTHER_TENANT} received {other_delivery.id}"
         self._resumed_at = time.monotonic()
         releases.resume(self._replay_id, reason=rig.reason, actor=self._actor)
-        self._advance("the replay to resume", lambda _: self._replayed()[1:])
-        yield f"the next request arrived {self._replayed()[1].at - self._resumed_at:.2f} s after resuming"
+        self._advance("the replay to resume", lambda _: self._replayed_requests()[1:])
+        yield f"the next request arrived {self._replayed_requests()[1].at - self._resumed_at:.2f} s after resuming"
 
     def replay(self) -> Iterator[str]:
         """Finish the replay, and check its rate and its effects at the receiver."""
@@ -152,8 +156,8 @@ class OutageDrill:
             require(ids == [sent.id], f"{sent.id} was replayed as {', '.join(ids)}")
         yield f"{replay.delivered} deliveries kept their original IDs and took effect once each"
         # Measure from the resume, not between requests: a delayed request shortens the gap to the next one.
-        offsets = [request.at - self._resumed_at for request in self._replayed()[1:]]
-        yield f"requests arrived {', '.join(f'{one:.2f}' for one in offsets)} s after resuming (limit {self._rate})"
+        offsets = [request.at - self._resumed_at for request in self._replayed_requests()[1:]]
+        yield f"requests arrived {', '.join(f'{offset_s:.2f}' for offset_s in offsets)} s after resuming (limit {self._rate})"
         require(
             all(offset >= _TOLERANCE * number / self._rate.per_second for number, offset in enumerate(offsets)),
             f"the replay exceeded its rate limit of {self._rate}",
@@ -166,7 +170,7 @@ class OutageDrill:
     def _start(self) -> None:
         self._app.releases.start(self._replay_id, actor=self._actor)
 
-    def _replayed(self) -> list[RehearsalRequest]:
+    def _replayed_requests(self) -> list[RehearsalRequest]:
         return self._rig.receiver.requests(*(sent.key for sent in self._events))
 
     def _advance(self, goal: str, is_reached: Callable[[RedriveView], object]) -> RedriveView:
@@ -180,7 +184,7 @@ class OutageDrill:
         return self._rig.wait(goal, probe, _STEP_S)
 
 
-def _refused(description: str, error: type[RedriveError], action: Callable[[], object]) -> str:
+def _require_refusal(description: str, error: type[RedriveError], action: Callable[[], object]) -> str:
     """Require that ``action`` raises ``error``, and return the evidence."""
     try:
         action()

@@ -49,7 +49,7 @@ class RehearsalResult:
 
 def evaluate(name: str, title: str, check: Callable[[], Iterable[str]]) -> RehearsalResult:
     """Run a check, keeping the evidence that it yields before any failure."""
-    began = time.monotonic()
+    started_at = time.monotonic()
     evidence: list[str] = []
     status, problem = RehearsalStatus.PASSED, None
     try:
@@ -60,7 +60,7 @@ def evaluate(name: str, title: str, check: Callable[[], Iterable[str]]) -> Rehea
         status, problem = RehearsalStatus.FAILED, str(exc)
     except RedriveError as exc:
         status, problem = RehearsalStatus.FAILED, "; ".join(filter(None, (exc.message, exc.hint)))
-    return RehearsalResult(name, title, status, evidence, problem, int((time.monotonic() - began) * 1e6))
+    return RehearsalResult(name, title, status, evidence, problem, int((time.monotonic() - started_at) * 1e6))
 
 
 @dataclass(frozen=True, slots=True)

@@ -84,7 +84,7 @@ class RehearsalHarness:
         if not destination.enabled:
             registry.enable(tenant, tenant=tenant, actor=actor(), reason=self.reason)
         self._destinations[tenant] = destination
-        if self._running:
+        if self._running_workers:
             self.sleep(2 * STALE_S)  # workers cache destinations
         return destination
 
@@ -104,28 +104,28 @@ class RehearsalHarness:
         """Start workers until ``count`` are running, and return all of them once they have registered."""
         planted, app = self.receiver.secrets, self.app
         variables = {_SIGNING_KEY: planted.signing_key, _AUTHORIZATION: planted.authorization_header}
-        for _ in range(count - len(self._running)):
+        for _ in range(count - len(self._running_workers)):
             name = f"rehearsal_{self._run_id}_{len(self.workers) + 1}"
             launch = WorkerLaunch(name, app.place, app.environment, self.mechanism, self.receiver.port, lease_s)
             self.workers.append(WorkerProcess(launch, variables))
-        names = {worker.name for worker in self._running}
+        names = {worker.name for worker in self._running_workers}
         self.wait("the workers to start", lambda: names <= {worker.name for worker in app.operations.workers()})
-        return self._running
+        return self._running_workers
 
     def stop_workers(self) -> None:
         """Stop every running worker."""
-        for worker in self._running:
+        for worker in self._running_workers:
             worker.stop()
 
     @property
-    def _running(self) -> list[WorkerProcess]:
+    def _running_workers(self) -> list[WorkerProcess]:
         return [worker for worker in self.workers if not worker.is_stopped]
 
     def wait(self, goal: str, probe: Callable[[], T | None], every_s: float = _POLL_S) -> T:
         """Return the first true result of ``probe``. Fail the current check on a timeout or if a worker exits."""
         deadline = time.monotonic() + TIMEOUT_S
         while not (result := probe()):
-            for worker in self._running:
+            for worker in self._running_workers:
                 worker.check()
             require(
                 time.monotonic() < deadline,

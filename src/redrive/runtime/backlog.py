@@ -34,11 +34,11 @@ def rest(app: Application, next_due_at: int | None, kept: Count) -> BurstResult:
     """Build the result of a burst run, taking upcoming schedules into account."""
     now = app.ledger.estimate()
     runs = app.worker_settings.runs
-    if own := {name: one for name, one in app.known_schedules.items() if runs(one.handler)}:
-        coming = app.ledger.read_sync(lambda tx: schedules.next_at(tx, now, own))
-        next_due_at = min((at for at in (next_due_at, coming) if at is not None), default=None)
-    left = None if next_due_at is None else max(0, next_due_at - now)
-    return BurstResult(next_due_at, left, due_elsewhere(app), kept)
+    if served_schedules := {name: schedule for name, schedule in app.known_schedules.items() if runs(schedule.handler)}:
+        next_schedule_at = app.ledger.read_sync(lambda tx: schedules.next_at(tx, now, served_schedules))
+        next_due_at = min((at for at in (next_due_at, next_schedule_at) if at is not None), default=None)
+    next_due_us = None if next_due_at is None else max(0, next_due_at - now)
+    return BurstResult(next_due_at, next_due_us, due_elsewhere(app), kept)
 
 
 def due_elsewhere(app: Application) -> Count:
@@ -67,8 +67,8 @@ def routes_of(app: Application) -> list[fleet.Route]:
 
 def next_due(app: Application) -> BurstResult:
     """Report when this application next has work to do."""
-    kept, opens_at = kept_back(app)
+    blocked_count, opens_at = kept_back(app)
     # Blocked deliveries are already due, so use their unblock time or the next future due time.
-    after = app.ledger.estimate() if kept.count else -1
-    later = asyncio.run(app.ledger.next_due(routes_of(app), after))
-    return rest(app, min((at for at in (later, opens_at) if at is not None), default=None), kept)
+    after = app.ledger.estimate() if blocked_count.count else -1
+    next_due_at = asyncio.run(app.ledger.next_due(routes_of(app), after))
+    return rest(app, min((at for at in (next_due_at, opens_at) if at is not None), default=None), blocked_count)

@@ -41,26 +41,33 @@ class Consumers:
         *,
         bounded: bool,
     ) -> None:
-        self._more = more
+        self._has_more_work = more
         self._stopping = asyncio.Event()
         self._consumers = [
-            self._consumer(app, queue, app.job_handlers[queue.consume], _BOUNDED_WAIT_S if bounded else _WAIT_S)
+            self._create_consumer(app, queue, app.job_handlers[queue.consume], _BOUNDED_WAIT_S if bounded else _WAIT_S)
             for queue in queues
             if queue.consume is not None
             and queue.consume in app.job_handlers
             and app.worker_settings.runs(queue.consume)
         ]
 
-    def _consumer(self, app: Application, queue: QueueSettings, handler: JobHandler, wait_s: float) -> Consumer:
-        ledger, limit = app.ledger, app.max_payload_bytes
+    def _create_consumer(self, app: Application, queue: QueueSettings, handler: JobHandler, wait_s: float) -> Consumer:
+        ledger, max_bytes = app.ledger, app.max_payload_bytes
 
-        def delivery(received: ReceivedMessage) -> NewDelivery:
-            spec = JobSpec(handler.name, *read_job(queue, received, limit))
-            return prepare(spec, handler, False, limit, ledger.estimate)
+        def prepare_delivery(received: ReceivedMessage) -> NewDelivery:
+            spec = JobSpec(handler.name, *read_job(queue, received, max_bytes))
+            return prepare(spec, handler, False, max_bytes, ledger.estimate)
 
         broker = open_broker(queue)
         return Consumer(
-            queue, broker, ledger, handler, prepare=delivery, stopping=self._stopping, wait_s=wait_s, random=app.random
+            queue,
+            broker,
+            ledger,
+            handler,
+            prepare=prepare_delivery,
+            stopping=self._stopping,
+            wait_s=wait_s,
+            random=app.random,
         )
 
     @contextlib.asynccontextmanager
@@ -85,22 +92,22 @@ class Consumers:
 
     async def more(self) -> bool:
         """Return whether an idle worker should continue. If not, stop, so that no job is enqueued as it exits."""
-        if self._found() or (self._more is not None and await self._more()):
+        if self._take_received_flag() or (self._has_more_work is not None and await self._has_more_work()):
             return True
         async with contextlib.AsyncExitStack() as locks:
             for consumer in self._consumers:
                 await locks.enter_async_context(consumer.lock)
-                if self._found():
+                if self._take_received_flag():
                     return True
             await asyncio.gather(*(consumer.step() for consumer in self._consumers))
-            if self._found():
+            if self._take_received_flag():
                 return True
             self._stopping.set()
             return False
 
-    def _found(self) -> bool:
+    def _take_received_flag(self) -> bool:
         """Return whether any message has arrived since the last call."""
-        found = any(consumer.found for consumer in self._consumers)
+        has_received = any(consumer.found for consumer in self._consumers)
         for consumer in self._consumers:
             consumer.found = False
-        return found
+        return has_received

@@ -36,8 +36,8 @@ def run(app: Application) -> None:
 
     async def main() -> None:
         stop = asyncio.Event()
-        for number in STOP_SIGNALS:
-            asyncio.get_running_loop().add_signal_handler(number, stop.set)
+        for signum in STOP_SIGNALS:
+            asyncio.get_running_loop().add_signal_handler(signum, stop.set)
         await relay(app, stop)
 
     run_loop(main())
@@ -77,10 +77,10 @@ async def relay(app: Application, stop: asyncio.Event) -> None:
 
 async def _serve(app: Application, role: RelayRole, registration: Registration, stop: asyncio.Event) -> None:
     ledger, lease_s, loop = app.ledger, app.worker_settings.lease_s, asyncio.get_running_loop()
-    refusals: list[LedgerVersion] = []
+    version_errors: list[LedgerVersion] = []
 
-    def refused(error: LedgerVersion) -> None:
-        refusals.append(error)
+    def on_version_error(error: LedgerVersion) -> None:
+        version_errors.append(error)
         loop.call_soon_threadsafe(stop.set)
 
     heartbeat = Heartbeat(
@@ -88,35 +88,42 @@ async def _serve(app: Application, role: RelayRole, registration: Registration, 
         list,
         lease_s,
         lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where)),
-        refused,
+        on_version_error,
         app.random,
         ledger_time=ledger.estimate,
     )
     heartbeat.start()
-    serving = asyncio.create_task(role.serve(_jobs(app, role, registration, heartbeat), dedicated=True))
-    serving.add_done_callback(lambda _: stop.set())
+    serve_task = asyncio.create_task(role.serve(_maintenance_jobs(app, role, registration, heartbeat), dedicated=True))
+    serve_task.add_done_callback(lambda _: stop.set())
     try:
         await stop.wait()
-        if serving.done():
-            serving.result()
+        if serve_task.done():
+            serve_task.result()
     finally:
-        serving.cancel()
-        await asyncio.wait({serving}, timeout=5.0)
+        serve_task.cancel()
+        await asyncio.wait({serve_task}, timeout=5.0)
         await to_daemon_thread(heartbeat.stop, 1.0)
         await role.hand_over()
         with contextlib.suppress(RedriveError, TimeoutError):
             await asyncio.wait_for(ledger.retire_worker(registration.number), 1.0)
-    if refusals:
-        raise refusals[0]
+    if version_errors:
+        raise version_errors[0]
 
 
-def _jobs(app: Application, role: RelayRole, registration: Registration, heartbeat: Heartbeat) -> list[MaintenanceTask]:
+def _maintenance_jobs(
+    app: Application, role: RelayRole, registration: Registration, heartbeat: Heartbeat
+) -> list[MaintenanceTask]:
     ledger, rules = app.ledger, app.worker_settings.breaker
     closer, tally = OutcomeWriter(ledger, registration.number, lambda: None, app.random), WorkerStatistics()
 
     async def reap_and_report() -> None:
         await reap(
-            ledger, role.routes, closer, heartbeat.lost_by, app.random, reaped=lambda done: tally.counts.lost(done.lost)
+            ledger,
+            role.routes,
+            closer,
+            heartbeat.lost_by,
+            app.random,
+            reaped=lambda reap_result: tally.counts.lost(reap_result.lost),
         )
         if (report := tally.take()) is not None:
             await ledger.report(registration.number, report, rules)

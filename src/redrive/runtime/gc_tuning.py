@@ -20,12 +20,12 @@ def collected_less_often() -> Iterator[None]:
     if not gc.isenabled() or gc.get_freeze_count():
         yield
         return
-    before = gc.get_threshold()
+    old_thresholds = gc.get_threshold()
     gc.collect()  # frozen garbage would not be freed
     gc.freeze()
-    gc.set_threshold(max(before[0], YOUNG), *before[1:])
+    gc.set_threshold(max(old_thresholds[0], YOUNG), *old_thresholds[1:])
     try:
         yield
     finally:
-        gc.set_threshold(*before)
+        gc.set_threshold(*old_thresholds)
         gc.unfreeze()

@@ -60,7 +60,7 @@ class HookRunner:
         finally:
             stopped.cancel()
             for hook in reversed(self._hooks.stop):
-                await _call("worker stop", hook, timeout_s=self._time_left())
+                await _call_hook("worker stop", hook, timeout_s=self._time_left())
 
     async def has_more(self, other: Callable[[], Awaitable[bool]] | None) -> bool:
         """Return whether an idle worker should continue, because a hook may enqueue a job or ``other`` finds work."""
@@ -75,7 +75,7 @@ class HookRunner:
 
     async def _start(self) -> None:
         for hook in self._hooks.start:
-            if error := await _call("worker start", hook, timeout_s=None):
+            if error := await _call_hook("worker start", hook, timeout_s=None):
                 message = f"the worker did not start because its hook {name_of(hook)} raised {type(error).__name__}"
                 raise RedriveError(message) from error
 
@@ -110,33 +110,33 @@ class HookRunner:
 
     async def _dispatch(self) -> None:
         while True:
-            if letter := await self._read(await self._queue.get()):
+            if dead_letter := await self._read_dead_letter(await self._queue.get()):
                 for hook in self._hooks.dead_letter:
-                    await _call(f"{letter.delivery}: dead-letter", hook, letter, timeout_s=TIMEOUT_S)
+                    await _call_hook(f"{dead_letter.delivery}: dead-letter", hook, dead_letter, timeout_s=TIMEOUT_S)
             self._pending -= 1
             self._has_run = True
             self._queue.task_done()
 
-    async def _read(self, committed: DeadLetterRef) -> DeadLetterView | None:
+    async def _read_dead_letter(self, committed: DeadLetterRef) -> DeadLetterView | None:
         """Read a dead letter, retrying during an outage. Return None if it belongs to another ledger."""
         failures = FailureStreak("reading a dead letter for its hooks", self._app.random)
         while True:
             try:
-                return await to_daemon_thread(self._find, committed)
+                return await to_daemon_thread(self._find_dead_letter, committed)
             except Exception as exc:
                 await asyncio.sleep(failures.failed(exc))
 
-    def _find(self, committed: DeadLetterRef) -> DeadLetterView | None:
+    def _find_dead_letter(self, committed: DeadLetterRef) -> DeadLetterView | None:
         from redrive.ledger.queries.filters import DeadLetterFilter
 
         filters = DeadLetterFilter(deliveries=[to_text("dlv", committed.delivery_id)], state=None)
-        for letter in self._app.operations.dead_letters(filters).items:
-            if (letter.generation, letter.died_at) == (committed.generation, committed.died_at):
-                return letter
+        for dead_letter in self._app.operations.dead_letters(filters).items:
+            if (dead_letter.generation, dead_letter.died_at) == (committed.generation, committed.died_at):
+                return dead_letter
         return None
 
 
-async def _call(kind: str, hook: Hook, *args: object, timeout_s: float | None) -> BaseException | None:
+async def _call_hook(kind: str, hook: Hook, *args: object, timeout_s: float | None) -> BaseException | None:
     """Call a hook, in a thread unless it is async. Log and return its exception, if any."""
 
     def in_thread() -> object:
@@ -147,7 +147,7 @@ async def _call(kind: str, hook: Hook, *args: object, timeout_s: float | None) -
                 raise RuntimeError("the hook raised StopIteration") from exc
 
     try:
-        async with asyncio.timeout(timeout_s) as limit:
+        async with asyncio.timeout(timeout_s) as timeout:
             with fresh_async_connections():
                 value = hook(*args) if is_async(hook) else await to_daemon_thread(in_thread)
                 if inspect.isawaitable(value):
@@ -155,6 +155,6 @@ async def _call(kind: str, hook: Hook, *args: object, timeout_s: float | None) -
     except (Exception, SystemExit, asyncio.CancelledError) as exc:
         if isinstance(exc, asyncio.CancelledError) and (task := asyncio.current_task()) and task.cancelling():
             raise
-        _log.error("%s hook %s %s", kind, name_of(hook), "timed out" if limit.expired() else "raised", exc_info=exc)
+        _log.error("%s hook %s %s", kind, name_of(hook), "timed out" if timeout.expired() else "raised", exc_info=exc)
         return exc
     return None

@@ -43,11 +43,11 @@ async def isolated_handlers(
     jobs = {name: job for name, job in jobs.items() if job.isolate and app.worker_settings.runs(name)}
     launch = None
     if jobs and not app.is_sandboxed and (launch := launch_of(app, command, IDLE_S)) is None:
-        why = main_guard.repeats() if spec_of(app) else None
+        unsafe_reason = main_guard.repeats() if spec_of(app) else None
         raise ConfigError(
             f"handler {min(jobs)!r} sets isolate=True, but a child process cannot import the application",
             param="isolate",
-            hint=f"{why}. {main_guard.GUARD}" if why else NEEDED,
+            hint=f"{unsafe_reason}. {main_guard.GUARD}" if unsafe_reason else NEEDED,
         )
     pool = _Pool(partial(JobProcess, app, jobs, launch))
     try:
@@ -138,15 +138,15 @@ class _IsolatedHandler:
         except OSError as exc:
             _log.error("%s: cannot start a process for handler %s: %s", context.delivery_id, self.name, str(exc))
             return OWN_FAULT
-        with contextlib.ExitStack() as unused:
-            unused.callback(self._pool.release, process)
+        with contextlib.ExitStack() as release_if_unused:
+            release_if_unused.callback(self._pool.release, process)
             # A pause may have begun, or the lease expired, while the process was starting.
             if not reused and await to_daemon_thread(self._job.is_stopped, context._lease):
                 return THROTTLED
             if not guard.holds():
                 return None
             guard.start()
-            unused.pop_all()
+            release_if_unused.pop_all()
         return await self._run(process, context)
 
     async def _run(self, process: JobProcess, context: Context) -> Outcome:

@@ -24,7 +24,7 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from redrive.errors import ConfigError
-from redrive.runtime import main_guard as script
+from redrive.runtime import main_guard
 
 if TYPE_CHECKING:
     from redrive.runtime.application import Application
@@ -44,7 +44,7 @@ NEEDED: Final = (
     "define it and its handlers at the top level of an importable module, or set "
     "WorkerSettings(solo_app='module:object')"
 )
-_SCRIPT: Final = ("__main__", "__mp_main__")
+_MAIN_MODULES: Final = ("__main__", "__mp_main__")
 """Module names of the main script. ``multiprocessing`` uses the second."""
 _log = logging.getLogger("redrive.worker")
 _child = threading.Event()
@@ -67,16 +67,16 @@ _own_launch: ChildLaunch | None = None
 class _IsolatedChild:
     """A child process and its monitor thread, which calls ``told`` on each state change."""
 
-    def __init__(self, process: subprocess.Popen[bytes], joint: socket.socket, told: Callable[[], None]) -> None:
+    def __init__(self, process: subprocess.Popen[bytes], sock: socket.socket, on_change: Callable[[], None]) -> None:
         self.process = process
-        self.joint = joint
+        self.joint = sock
         self.started = time.monotonic()
         self.begun = False
         """Whether the child has reported that it is ready."""
         self.worked = False
         """Whether the child has claimed a delivery, as shown by its report or by a crash."""
         self.ended = False
-        self._on_change = told
+        self._on_change = on_change
         self.thread = threading.Thread(target=self._wait, name="redrive-solo", daemon=True)
         self.thread.start()
 
@@ -114,7 +114,7 @@ class IsolatedProcessPool:
         told: Callable[[], None] = lambda: None,
     ) -> None:
         self._command = command
-        self._most = most
+        self._max_children = most
         self._environment = dict(environment or {})
         self._hello = hello
         self._on_change = told
@@ -145,7 +145,7 @@ class IsolatedProcessPool:
         if now < self._backoff_until:
             return None
         if self._drain_at is None and all(child.worked for child in self._children):
-            for _ in range(min(self._most - len(self._children), max(1, len(self._children)))):
+            for _ in range(min(self._max_children - len(self._children), max(1, len(self._children)))):
                 self._start()
         return time.monotonic() >= self._retry_start_at
 
@@ -154,33 +154,33 @@ class IsolatedProcessPool:
         now = time.monotonic()
         for child in self._children:
             if child.ended:
-                self._ended(child)
+                self._handle_exit(child)
             elif child.begun:
                 self._start_failures = 0
             elif now > child.started + START_S:
                 child.process.kill()
-        before, self._children = self._children, [child for child in self._children if not child.ended]
-        if before and not self._children:
+        previous_children, self._children = self._children, [child for child in self._children if not child.ended]
+        if previous_children and not self._children:
             self._empty_rounds = 0 if self._round_worked else self._empty_rounds + 1
             self._backoff_until = (
                 0.0 if self._round_worked else now + min(IDLE_S * 2 ** (self._empty_rounds - 1), PAUSE_S)
             )
             self._round_worked = False
 
-    def _ended(self, child: _IsolatedChild) -> None:
+    def _handle_exit(self, child: _IsolatedChild) -> None:
         child.joint.close()
         status = child.process.returncode
         if not child.begun:
-            self._failed(f"the last one exited with status {status}")
+            self._record_start_failure(f"the last one exited with status {status}")
             self._round_worked = True  # a startup failure does not mean that there was no work
             return
         self._start_failures = 0
         self._round_worked = self._round_worked or child.worked
         if status:
-            how = f"signal {signal.Signals(-status).name}" if status < 0 else f"status {status}"
-            _log.warning("an isolated process exited with %s", how)
+            exit_text = f"signal {signal.Signals(-status).name}" if status < 0 else f"status {status}"
+            _log.warning("an isolated process exited with %s", exit_text)
 
-    def _failed(self, why: str) -> None:
+    def _record_start_failure(self, reason: str) -> None:
         self._start_failures += 1
         if self._start_failures < USELESS:
             return
@@ -189,7 +189,7 @@ class IsolatedProcessPool:
             _log.error(
                 "cannot start isolated processes (%s): this worker will run deliveries that need isolation itself, "
                 "one at a time. To let a child process find the application, %s",
-                why,
+                reason,
                 NEEDED,
             )
 
@@ -197,28 +197,28 @@ class IsolatedProcessPool:
         try:
             child = self._new_child()
         except (OSError, RuntimeError) as exc:  # out of processes, file descriptors or threads
-            self._failed(str(exc))
+            self._record_start_failure(str(exc))
             return
         self.started += 1
         self._children.append(child)
 
     def _new_child(self) -> _IsolatedChild:
-        mine, its = socket.socketpair()
-        with its, contextlib.ExitStack() as undo:
-            undo.enter_context(mine)
+        parent_socket, child_socket = socket.socketpair()
+        with child_socket, contextlib.ExitStack() as cleanup:
+            cleanup.enter_context(parent_socket)
             process = subprocess.Popen(  # noqa: S603 - the command is our own
-                list(self._command(its.fileno())),
-                pass_fds=(its.fileno(),),
+                list(self._command(child_socket.fileno())),
+                pass_fds=(child_socket.fileno(),),
                 env={**os.environ, **self._environment},
                 stdin=subprocess.DEVNULL,
                 start_new_session=True,
             )
-            undo.callback(process.wait)
-            undo.callback(process.kill)
-            child = _IsolatedChild(process, mine, self._on_change)
-            undo.pop_all()
+            cleanup.callback(process.wait)
+            cleanup.callback(process.kill)
+            child = _IsolatedChild(process, parent_socket, self._on_change)
+            cleanup.pop_all()
         with contextlib.suppress(OSError):
-            mine.sendall(self._hello)
+            parent_socket.sendall(self._hello)
         return child
 
     def join(self) -> None:
@@ -258,7 +258,7 @@ def module_of(name: str) -> tuple[str | None, str | None]:
 
     Return ``(None, None)`` if that is impossible. The import skips code under ``if __name__ == "__main__"``.
     """
-    if name not in _SCRIPT:
+    if name not in _MAIN_MODULES:
         return name, None
     main = sys.modules.get("__main__")
     spec = getattr(main, "__spec__", None)
@@ -274,15 +274,15 @@ def spec_of(application: object) -> AppLocation | None:
     ``sys.modules`` is ordered by import completion, so the defining module precedes its importers, which may have side
     effects such as starting a console. The main script is listed first but used only as a last resort.
     """
-    found = None
-    for module, where in list(sys.modules.items()):
+    location = None
+    for module, module_object in list(sys.modules.items()):
         # sys.modules can contain arbitrary objects.
-        for name, value in list(getattr(where, "__dict__", {}).items()):
+        for name, value in list(getattr(module_object, "__dict__", {}).items()):
             if value is application and module_of(module) != (None, None):
-                found = AppLocation(*module_of(module), name)
-                if module not in _SCRIPT:
-                    return found
-    return found
+                location = AppLocation(*module_of(module), name)
+                if module not in _MAIN_MODULES:
+                    return location
+    return location
 
 
 def children_of(
@@ -292,10 +292,12 @@ def children_of(
 
     Return None if they are disabled, could not import the application, or would repeat the main script's side effects.
     """
-    most = app.worker_settings.children
-    if most == 0 or (launch := launch_of(app, command, idle_s)) is None:
+    max_children = app.worker_settings.children
+    if max_children == 0 or (launch := launch_of(app, command, idle_s)) is None:
         return None
-    return IsolatedProcessPool(launch.command, most, environment=launch.environment, hello=launch.hello, told=told)
+    return IsolatedProcessPool(
+        launch.command, max_children, environment=launch.environment, hello=launch.hello, told=told
+    )
 
 
 def launch_of(app: Application, command: Sequence[str] | None, idle_s: float) -> ChildLaunch | None:
@@ -310,22 +312,22 @@ def launch_of(app: Application, command: Sequence[str] | None, idle_s: float) ->
     functions = (
         [job.function for job in jobs] + hooks.enqueue + hooks.job + hooks.dead_letter + hooks.start + hooks.stop
     )
-    homes = {str(getattr(function, "__module__", "")) for function in functions} & sys.modules.keys()
+    module_names = {str(getattr(function, "__module__", "")) for function in functions} & sys.modules.keys()
     if settings.solo_app is None:
-        found = spec_of(app)
+        location = spec_of(app)
     else:
         module, _, name = settings.solo_app.partition(":")
-        found, homes = AppLocation(module, None, name), set()
-    if found is None or not sys.executable:
+        location, module_names = AppLocation(module, None, name), set()
+    if location is None or not sys.executable:
         return None
-    modules = [module_of(name) for name in sorted(homes)]
-    if module_of("__main__") in [(found.module, found.file), *modules] and script.repeats():
+    modules = [module_of(name) for name in sorted(module_names)]
+    if module_of("__main__") in [(location.module, location.file), *modules] and main_guard.repeats():
         return None
     path = [os.path.realpath(path) for path in sys.path]
-    hello = {
-        "module": found.module,
-        "file": found.file,
-        "name": found.name,
+    handshake = {
+        "module": location.module,
+        "file": location.file,
+        "name": location.name,
         "homes": modules,
         "path": path,
         "ledger": app.place,
@@ -338,28 +340,28 @@ def launch_of(app: Application, command: Sequence[str] | None, idle_s: float) ->
     return ChildLaunch(
         lambda fd: [sys.executable, "-P", "-m", "redrive.cli.solo", str(fd)],
         environment={"PYTHONPATH": os.pathsep.join(path)},
-        hello=json.dumps(hello).encode() + b"\n",
+        hello=json.dumps(handshake).encode() + b"\n",
     )
 
 
 def no_children(app: Application) -> Callable[[], bool]:
     """Return an ``on_solo`` callback that warns once that isolated processes are unavailable."""
-    said = False
+    has_warned = False
 
-    def wanted() -> bool:
-        nonlocal said
-        if not said:
-            said = True
-            why = script.repeats() if spec_of(app) else None
+    def warn_once() -> bool:
+        nonlocal has_warned
+        if not has_warned:
+            has_warned = True
+            unsafe_reason = main_guard.repeats() if spec_of(app) else None
             _log.warning(
                 "a delivery needs an isolated process, but a child process cannot %s. This worker will run such "
                 "deliveries itself, one at a time. %s",
-                f"import the application, since {why}" if why else "find the application",
-                script.GUARD if why else f"To fix this, {NEEDED}",
+                f"import the application, since {unsafe_reason}" if unsafe_reason else "find the application",
+                main_guard.GUARD if unsafe_reason else f"To fix this, {NEEDED}",
             )
         return False
 
-    return wanted
+    return warn_once
 
 
 def be_a_child(hello: bytes = b"") -> None:

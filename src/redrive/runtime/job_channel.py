@@ -21,7 +21,7 @@ class JobChannel:
     Methods raise :class:`ConnectionError` if the other process has exited.
     """
 
-    _CHUNK: Final = 256 * 1024
+    _CHUNK_BYTES: Final = 256 * 1024
 
     def __init__(self, sock: socket.socket) -> None:
         self._socket = sock
@@ -37,18 +37,22 @@ class JobChannel:
         """Wait for one message."""
         line = bytearray()
         while not line.endswith(b"\n"):
-            if not (more := await asyncio.get_running_loop().sock_recv(self._socket, self._CHUNK)):
+            if not (chunk := await asyncio.get_running_loop().sock_recv(self._socket, self._CHUNK_BYTES)):
                 raise ConnectionResetError
-            line += more
+            line += chunk
         return json.loads(line)
 
     async def send_lease(self, lease: Lease) -> None:
         """Ask the child to run an attempt."""
-        await self.send([{"base64": base64.b64encode(x).decode()} if isinstance(x, bytes) else x for x in lease])
+        await self.send(
+            [{"base64": base64.b64encode(value).decode()} if isinstance(value, bytes) else value for value in lease]
+        )
 
     async def receive_lease(self) -> Lease:
         """Wait for the next attempt to run."""
-        return Lease._make(base64.b64decode(x["base64"]) if isinstance(x, dict) else x for x in await self.receive())
+        return Lease._make(
+            base64.b64decode(value["base64"]) if isinstance(value, dict) else value for value in await self.receive()
+        )
 
     async def send_outcome(self, outcome: Outcome) -> None:
         """Report an attempt's outcome to the worker."""

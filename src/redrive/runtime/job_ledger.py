@@ -24,11 +24,11 @@ class JobLedger:
 
     def complete_in(self, connection: Any, lease: Lease, outcome: Outcome) -> CompletionStatus:
         """Record an outcome in the handler's transaction. See :meth:`redrive.worker.context.Context.complete_in`."""
-        return self._ledger().run_in(connection, self._closing(lease, outcome))
+        return self._ledger().run_in(connection, self._close_operation(lease, outcome))
 
     async def complete_in_async(self, connection: Any, lease: Lease, outcome: Outcome) -> CompletionStatus:
         """Record an outcome in the handler's transaction on an async connection."""
-        return await self._ledger().run_in_async(connection, self._closing(lease, outcome))
+        return await self._ledger().run_in_async(connection, self._close_operation(lease, outcome))
 
     async def was_closed(self, lease: Lease) -> bool:
         """Return whether the attempt's outcome was committed."""
@@ -37,11 +37,11 @@ class JobLedger:
     def stopped(self, lease: Lease) -> bool:
         """Return whether the lease's handler, destination or tenant is paused or blocked. Queries the ledger."""
         ledger = self._ledger()
-        at = (lease.handler, lease.destination, lease.tenant)
-        over = ledger.read_sync(lambda tx: gates.over(tx, ledger.estimate(), *at))
-        return any(gate.paused or gate.blocked_until_at is not None for gate in over)
+        scope_names = (lease.handler, lease.destination, lease.tenant)
+        scopes = ledger.read_sync(lambda tx: gates.over(tx, ledger.estimate(), *scope_names))
+        return any(gate.paused or gate.blocked_until_at is not None for gate in scopes)
 
-    def _closing(self, lease: Lease, outcome: Outcome) -> Callable[[Tx, int], CompletionStatus]:
+    def _close_operation(self, lease: Lease, outcome: Outcome) -> Callable[[Tx, int], CompletionStatus]:
         ledger = self._ledger()
         duration_us = max(0, ledger.estimate() - lease.started_at)
         return closing_in(lease, outcome, self._random(), duration_us)

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from redrive.runtime.application import Application
 
 _CHANNEL_FD: Final = "_REDRIVE_JOB_CHANNEL"
-_KILLER_S: Final = 5.0
+_KILLER_TIMEOUT_S: Final = 5.0
 """Seconds to wait for the group killer before killing the group directly."""
 
 
@@ -46,25 +46,25 @@ class JobProcess:
     """
 
     def __init__(self, app: Application, jobs: Mapping[str, JobHandler], launch: ChildLaunch | None) -> None:
-        with contextlib.ExitStack() as ours, contextlib.ExitStack() as theirs:
+        with contextlib.ExitStack() as parent_resources, contextlib.ExitStack() as child_resources:
 
             def connect() -> tuple[socket.socket, socket.socket]:
-                near, far = socket.socketpair()
-                fork.in_child(near, fork.detach)
-                return ours.enter_context(near), theirs.enter_context(far)
+                parent_end, child_end = socket.socketpair()
+                fork.in_child(parent_end, fork.detach)
+                return parent_resources.enter_context(parent_end), child_resources.enter_context(child_end)
 
-            self._lifeline, watched = connect()
+            self._lifeline, killer_stdin = connect()
             self._socket, channel = connect()
             self.channel = JobChannel(self._socket)
             self._killer = subprocess.Popen(  # noqa: S603 - the command is our own
-                [sys.executable, "-I", "-S", group_killer.__file__], stdin=watched.fileno(), process_group=0
+                [sys.executable, "-I", "-S", group_killer.__file__], stdin=killer_stdin.fileno(), process_group=0
             )
-            ours.callback(self._kill_group)
+            parent_resources.callback(self._kill_group)
             self._child: subprocess.Popen[bytes] | _ForkedProcess
             if launch is None:
                 self._child = _ForkedProcess(partial(serve, app, jobs, channel), self._killer.pid)
             else:
-                hello, parent_pipe = connect()
+                handshake_socket, parent_pipe = connect()
                 self._child = subprocess.Popen(  # noqa: S603
                     list(launch.command(parent_pipe.fileno())),
                     pass_fds=(parent_pipe.fileno(), channel.fileno()),
@@ -72,10 +72,10 @@ class JobProcess:
                     stdin=subprocess.DEVNULL,
                     process_group=self._killer.pid,
                 )
-                theirs.close()
+                child_resources.close()
                 with contextlib.suppress(OSError):  # the channel reports an early exit
-                    hello.sendall(launch.hello)
-            self._resources = ours.pop_all()
+                    handshake_socket.sendall(launch.hello)
+            self._resources = parent_resources.pop_all()
 
     @property
     def is_alive(self) -> bool:
@@ -98,7 +98,7 @@ class JobProcess:
     def _kill_group(self) -> None:
         with contextlib.suppress(OSError):
             self._lifeline.shutdown(socket.SHUT_WR)
-            self._lifeline.settimeout(_KILLER_S)
+            self._lifeline.settimeout(_KILLER_TIMEOUT_S)
             self._lifeline.recv(1)  # returns when the killer has exited
         with contextlib.suppress(OSError):
             os.killpg(self._killer.pid, signal.SIGKILL)  # the ID cannot be reused until the wait below
@@ -115,8 +115,8 @@ class _ForkedProcess:
             children.exit_child()
 
         self._process = multiprocessing.get_context("fork").Process(target=main)
-        with ThreadPoolExecutor(1) as thread:  # a new thread has no event loop or thread-local connections
-            thread.submit(self._start).result()
+        with ThreadPoolExecutor(1) as executor:  # a new thread has no event loop or thread-local connections
+            executor.submit(self._start).result()
 
     def _start(self) -> None:
         # From Python 3.15, a test suite that turns warnings into errors would fail here, after the child has started.
@@ -145,10 +145,10 @@ async def serve(app: Application, jobs: Mapping[str, JobHandler], sock: socket.s
         while True:
             lease = await channel.receive_lease()
             # A task per attempt keeps one job's context variables from the next.
-            await asyncio.create_task(_attempt(app, jobs[lease.handler], lease, channel))
+            await asyncio.create_task(_run_attempt(app, jobs[lease.handler], lease, channel))
 
 
-async def _attempt(app: Application, job: JobHandler, lease: Lease, channel: JobChannel) -> None:
+async def _run_attempt(app: Application, job: JobHandler, lease: Lease, channel: JobChannel) -> None:
     job.timeout_s = None  # the worker enforces it
     logs.begin(lease)
     outcome = await job.execute(lease, _ChildLeaseGuard(app, lease))

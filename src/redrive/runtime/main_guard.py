@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import Final
 
 GUARD: Final = 'Move code that must run only once under if __name__ == "__main__"'
-_PREPARES: Final = (
+_SETUP_CALL_PATTERNS: Final = (
     *("logging.*", "warnings.*", "sys.path.*", "os.environ.*"),
     *("*.init", "*.setup", "*load_dotenv", "*.handler(*)", "*.schedule(*)", "*.confirm(*)", "*.task", "*.task(*)"),
 )
 """Patterns of setup calls that affect only the current process and are idempotent."""
-_ACTS: Final = ("enqueue", "publish", "run")
+_SIDE_EFFECT_PREFIXES: Final = ("enqueue", "publish", "run")
 """Prefixes of method names that count as side effects even in an assignment."""
 
 
@@ -31,11 +31,11 @@ def repeats() -> str | None:
         return f"the source of {name} cannot be checked for side effects"
     if not any(map(_is_guard, body)):
         return f'{name} has no if __name__ == "__main__"'
-    line = next(_acting(body), None)
+    line = next(_side_effect_lines(body), None)
     return None if line is None else f"line {line} of {name} would run again"
 
 
-def _acting(nodes: Iterable[ast.AST]) -> Iterator[int]:
+def _side_effect_lines(nodes: Iterable[ast.AST]) -> Iterator[int]:
     """Yield the line numbers of code that has side effects on import."""
     for node in nodes:
         match node:
@@ -43,19 +43,19 @@ def _acting(nodes: Iterable[ast.AST]) -> Iterator[int]:
                 continue
             case ast.If() if _is_guard(node):
                 continue
-            case ast.Expr(value=value) if not _prepares(value):
+            case ast.Expr(value=value) if not _is_idempotent(value):
                 yield node.lineno
-            case ast.Call(func=ast.Attribute(attr=name)) if name.startswith(_ACTS):
+            case ast.Call(func=ast.Attribute(attr=name)) if name.startswith(_SIDE_EFFECT_PREFIXES):
                 yield node.lineno
-        yield from _acting(ast.iter_child_nodes(node))
+        yield from _side_effect_lines(ast.iter_child_nodes(node))
 
 
-def _prepares(value: ast.expr) -> bool:
+def _is_idempotent(value: ast.expr) -> bool:
     """Return whether an expression statement, such as a docstring or setup call, is idempotent."""
     if not isinstance(value, ast.Call):
         return isinstance(value, ast.Constant)
-    called = ast.unparse(value.func)
-    return any(fnmatchcase(called, pattern) for pattern in _PREPARES)
+    function_name = ast.unparse(value.func)
+    return any(fnmatchcase(function_name, pattern) for pattern in _SETUP_CALL_PATTERNS)
 
 
 def _is_guard(node: ast.AST) -> bool:

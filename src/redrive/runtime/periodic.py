@@ -52,10 +52,10 @@ def shared_jobs(app: Application, disabling: AutoDisabler) -> list[MaintenanceTa
         MaintenanceTask("cleaning up pauses and limits", CLEANUP_S, in_thread(partial(clean_up, app.ledger))),
         MaintenanceTask("checking disabled destinations", DISABLING_S, in_thread(disabling.look)),
         MaintenanceTask("reconciling held deliveries", RECONCILE_S, in_thread(app.destinations.reconcile)),
-        MaintenanceTask("running replays", REDRIVE_S, in_thread(partial(_release, app))),
+        MaintenanceTask("running replays", REDRIVE_S, in_thread(partial(_advance_replays, app))),
     ]
     if app.retention is not None and app.retention.shortest is not None and not schedules_retention(app):
-        retain = in_thread(partial(_retain, app.ledger, app.retention))
+        retain = in_thread(partial(_run_retention, app.ledger, app.retention))
         jobs.append(MaintenanceTask("retention", RETENTION_S, retain, turn_s=RETENTION_TURN_S))
     if app.queues:
         from redrive.bridge.letters.background import import_jobs
@@ -66,8 +66,10 @@ def shared_jobs(app: Application, disabling: AutoDisabler) -> list[MaintenanceTa
 
 def schedules_retention(app: Application) -> bool:
     """Return whether a schedule runs ledger retention. Otherwise, one worker runs it about once an hour."""
-    found = [one.payload.get("policy") for one in app.known_schedules.values() if one.handler == SWEEP]
-    return OWN_RETENTION in found
+    policies = [
+        schedule.payload.get("policy") for schedule in app.known_schedules.values() if schedule.handler == SWEEP
+    ]
+    return OWN_RETENTION in policies
 
 
 def check_schedules(app: Application) -> None:
@@ -87,7 +89,7 @@ def check_schedules(app: Application) -> None:
         )
 
 
-def _release(app: Application, stop: threading.Event) -> None:
+def _advance_replays(app: Application, stop: threading.Event) -> None:
     """Advance active replays. The replay code is imported only if there are any."""
     if app.ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live"))):
         app.releases.run(stop)
@@ -116,6 +118,6 @@ def finishing_sweeps(app: Application, more: Callable[[], Awaitable[bool]] | Non
     return check
 
 
-def _retain(ledger: Ledger, rules: RetentionRules, stop: threading.Event) -> None:
+def _run_retention(ledger: Ledger, rules: RetentionRules, stop: threading.Event) -> None:
     """Delete expired ledger rows, sleeping after each batch for as long as the batch took."""
-    purge(ledger, rules, between=lambda took: not stop.wait(took))
+    purge(ledger, rules, between=lambda batch_s: not stop.wait(batch_s))

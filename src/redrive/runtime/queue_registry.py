@@ -96,16 +96,16 @@ class QueueRegistry(HandlerRegistry):
             LedgerError: The database cannot be used.
         """
         spec = JobSpec(queue, body, key, tenant, scope, "", delay, at, priority, policy)
-        order = self._message_order(spec, headers, group, connection)
-        return jobs_of(order.items, self._take(order, connection))[0]
+        request = self._message_request(spec, headers, group, connection)
+        return jobs_of(request.items, self._submit(request, connection))[0]
 
     async def send_async(self, queue: str, body: Any, *, connection: Any = None, **arguments: Any) -> Job:
         """Send a message without blocking the event loop. Takes the same arguments as :meth:`send`."""
         headers, group = arguments.pop("headers", None), arguments.pop("group", None)
-        order = self._message_order(JobSpec(queue, body, **arguments), headers, group, connection)
-        return jobs_of(order.items, await self._take_async(order, connection))[0]
+        request = self._message_request(JobSpec(queue, body, **arguments), headers, group, connection)
+        return jobs_of(request.items, await self._submit_async(request, connection))[0]
 
-    def _message_order(
+    def _message_request(
         self, spec: JobSpec, headers: Mapping[str, Any] | None, group: str | None, connection: Any
     ) -> EnqueueRequest:
         """Build the write for a message. ``spec`` has the queue's name as its handler and the body as its payload."""
@@ -115,14 +115,14 @@ class QueueRegistry(HandlerRegistry):
         if (settings := self.queues.get(spec.handler)) is None:
             hint = f"add it to Redrive(queues=...); configured queues: {', '.join(sorted(self.queues)) or 'none'}"
             raise UnknownHandler(f"this application has no queue {spec.handler!r}", param="queue", hint=hint)
-        order = self._job_order([replace(spec, handler=settings.handler, payload=None)], False, connection)
+        request = self._job_request([replace(spec, handler=settings.handler, payload=None)], False, connection)
 
         def prepare() -> NewDelivery:
             message = build_message(spec.payload, headers, group)
             check_message(settings, message)
-            return with_message(order.items[0], message, self.max_payload_bytes)
+            return with_message(request.items[0], message, self.max_payload_bytes)
 
-        return replace(order, items=[self.rejections.count_error(prepare)])
+        return replace(request, items=[self.rejections.count_error(prepare)])
 
     def correction(self, view: DeliveryView, payload: Any, policy: Policy) -> EnqueueRequest | PublishRequest:
         """Build the write that corrects a dead letter, unless a JSON payload cannot represent its message."""

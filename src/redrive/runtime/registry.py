@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 F = TypeVar("F", bound=Callable[..., Any])
 
 
-def _spread() -> Callable[[], float]:
+def _new_random_source() -> Callable[[], float]:
     """Return an independently seeded random source for retry jitter."""
     return random_module.Random(secrets.randbits(128)).random  # noqa: S311 - not used for security
 
@@ -74,7 +74,7 @@ class HandlerRegistry(Producer):
             from redrive.scheduling.definition import parse_schedules
 
             self.configured_schedules = parse_schedules(schedules)
-        self._random = random or _spread()
+        self._random = random or _new_random_source()
         self._own_random = random is None
         self._drain_sandbox: Callable[[], Awaitable[None]] | None = None
         self._pool: Threads | None = None
@@ -84,7 +84,7 @@ class HandlerRegistry(Producer):
         super()._begin_anew()
         self._pool = None
         if self._own_random:
-            self._random = _spread()
+            self._random = _new_random_source()
 
     def close(self) -> None:
         """Finish queued writes and close the ledger. The object can be used again afterwards."""
@@ -144,44 +144,44 @@ class HandlerRegistry(Producer):
         check_slug(name, "name")
         if name == WEBHOOK or name in self._handlers:
             raise ConfigError(f"there is already a handler {name!r}", param="name")
-        spec = policy if unknown is None else with_unknown(policy, unknown)
-        if spec.on_unknown is OnUnknown.CONFIRM and confirm is None:
+        effective_policy = policy if unknown is None else with_unknown(policy, unknown)
+        if effective_policy.on_unknown is OnUnknown.CONFIRM and confirm is None:
             raise ConfigError('unknown="confirm" needs a confirm function', param="confirm")
         if confirm is not None:
             check_function(confirm, "confirm")
-        switches = {
+        flags = {
             "idempotent": idempotent,
             "store_error_message": store_error_message,
             "store_result": store_result,
             "isolate": isolate,
         }
-        for option, value in switches.items():
+        for option, value in flags.items():
             if not isinstance(value, bool):
                 raise ConfigError(f"{option} must be True or False, not {type(value).__name__}", param=option)
-        mapped = check_outcomes(outcomes or {})
-        limit = None if timeout is None else duration_us(timeout, "timeout") / 1e6
-        if limit == 0:
+        outcome_map = check_outcomes(outcomes or {})
+        timeout_s = None if timeout is None else duration_us(timeout, "timeout") / 1e6
+        if timeout_s == 0:
             raise ConfigError("timeout must be greater than 0, or None for no limit", param="timeout")
-        readers = Decoders(decoders)
+        payload_decoders = Decoders(decoders)
         self._control = self._control or LedgerJobControl(self, self._handlers)
         effects = JobLedger(lambda: self.ledger, lambda: self._random())
-        if envelope_version not in readers.versions:
+        if envelope_version not in payload_decoders.versions:
             raise ConfigError(
                 "this handler has no decoder for its envelope_version",
                 param="envelope_version",
                 hint="deploy the decoder to all workers before enqueueing jobs with this version",
             )
 
-        def attach(function: F) -> F:
+        def register(function: F) -> F:
             check_function(function)
             self._handlers[name] = JobHandler(
                 name,
                 function,
-                policy=spec,
-                timeout_s=limit,
-                decoders=readers,
+                policy=effective_policy,
+                timeout_s=timeout_s,
+                decoders=payload_decoders,
                 write_version=envelope_version,
-                outcomes=mapped,
+                outcomes=outcome_map,
                 confirm=confirm,
                 threads=self._threads,
                 close_in=effects.complete_in,
@@ -196,7 +196,7 @@ class HandlerRegistry(Producer):
             )
             return function
 
-        return attach
+        return register
 
     def schedule(
         self,
@@ -237,7 +237,7 @@ class HandlerRegistry(Producer):
         """
         from redrive.scheduling.definition import build
 
-        made = build(
+        definition = build(
             name,
             cron=cron,
             every=every,
@@ -249,20 +249,20 @@ class HandlerRegistry(Producer):
             payload=payload,
             tenant=tenant,
         )
-        attach = self.handler(name, **options)
+        register_handler = self.handler(name, **options)
 
-        def scheduled(function: F) -> F:
+        def register(function: F) -> F:
             if name in self._schedules:
                 raise ConfigError(f"there is already a schedule {name!r}", param="name")
             if isinstance(function, Task):
-                check_scheduled(function, made.payload, options)
-                self._schedules[name] = replace(made, handler=function.name)
+                check_scheduled(function, definition.payload, options)
+                self._schedules[name] = replace(definition, handler=function.name)
             else:
-                attach(function)
-                self._schedules[name] = made
+                register_handler(function)
+                self._schedules[name] = definition
             return function
 
-        return scheduled
+        return register
 
     def confirm(self, name: str) -> Callable[[Confirm], Confirm]:
         """Register an async function that checks whether a webhook with an unknown outcome was received.
@@ -280,13 +280,13 @@ class HandlerRegistry(Producer):
         if name in self._confirms:
             raise ConfigError(f"there is already a confirm function {name!r}", param="name")
 
-        def attach(function: Confirm) -> Confirm:
+        def register(function: Confirm) -> Confirm:
             if not is_async(function):
                 raise ConfigError("a webhook confirm function must be async", param="confirm")
             self._confirms[name] = function
             return function
 
-        return attach
+        return register
 
     @property
     def worker_settings(self) -> WorkerSettings:

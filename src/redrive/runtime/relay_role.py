@@ -39,9 +39,9 @@ class RelayRole:
         self._random = app.random
         self._broker = broker
         self.routes = sorted(routes_of(app))
-        schedules = sorted((one.name, str(one.timing)) for one in app.known_schedules.values())
-        duties = (broker.where, self.routes, schedules, str(app.retention))
-        self._name = f"relay {hashlib.sha256(repr(duties).encode()).hexdigest()[:16]}"
+        schedules = sorted((schedule.name, str(schedule.timing)) for schedule in app.known_schedules.values())
+        fingerprint = (broker.where, self.routes, schedules, str(app.retention))
+        self._name = f"relay {hashlib.sha256(repr(fingerprint).encode()).hexdigest()[:16]}"
         self._relay = Relay(app.ledger, broker, self.routes, app.worker_settings.slots, claim_locally)
         self.is_held = False
 
@@ -55,7 +55,7 @@ class RelayRole:
         _log.debug("this process is now the relay for %s", self._broker.where)
         jobs = [*jobs, MaintenanceTask("sending tickets", _STEP_S, self._relay.step)]
         unsubscribe = subscribe(self._ledger, self._relay.hint)
-        serving = asyncio.create_task(Maintenance(jobs, self._random, partial(take_turn, self._ledger)).run())
+        serve_task = asyncio.create_task(Maintenance(jobs, self._random, partial(take_turn, self._ledger)).run())
         try:
             while self.is_held or dedicated:
                 await asyncio.sleep(RENEW_S / 2 if dedicated else RENEW_S)
@@ -63,8 +63,8 @@ class RelayRole:
                     await self.acquire(0 if dedicated else 0.8 * RENEW_S)
         finally:
             unsubscribe()
-            serving.cancel()
-            await asyncio.wait({serving})
+            serve_task.cancel()
+            await asyncio.wait({serve_task})
 
     async def hand_over(self) -> None:
         """Free the role and send a ticket, whose receiver applies for it. If either fails, the role expires.

@@ -16,7 +16,7 @@ from redrive.runtime.supervisor import INTERRUPTED
 from redrive.worker.children import STOP_SIGNALS
 
 _TICK_MS: Final = 100
-_IGNORED: Final = frozenset({"site-packages", "node_modules"})
+_IGNORED_DIRS: Final = frozenset({"site-packages", "node_modules"})
 Command = Callable[[int], Sequence[str]]
 
 
@@ -40,9 +40,13 @@ def run_with_reload(command: Command, config: str | None, report: Callable[[str]
     """
     signals: list[int] = []
     with contextlib.ExitStack() as stack:
-        for number in STOP_SIGNALS:
-            stack.callback(signal.signal, number, signal.signal(number, lambda got, frame: signals.append(got)))
-        changes = stack.enter_context(contextlib.closing(_changes(Path(config or "redrive.toml").resolve())))
+        for signum in STOP_SIGNALS:
+            stack.callback(
+                signal.signal,
+                signum,
+                signal.signal(signum, lambda received_signum, frame: signals.append(received_signum)),
+            )
+        changes = stack.enter_context(contextlib.closing(_watch_changes(Path(config or "redrive.toml").resolve())))
         next(changes)  # start watching before the worker reads any file
         report(f"watching {Path.cwd()} for changes")
         child: _ReloadableWorker | None = _ReloadableWorker(command)
@@ -69,7 +73,7 @@ def run_with_reload(command: Command, config: str | None, report: Callable[[str]
     return INTERRUPTED if len(signals) > 1 else 0
 
 
-def _changes(config: Path) -> Generator[set[str], None, None]:
+def _watch_changes(config: Path) -> Generator[set[str], None, None]:
     """Yield the changed Python and configuration files, or an empty set, several times a second."""
     try:
         import watchfiles
@@ -98,4 +102,4 @@ def _changes(config: Path) -> Generator[set[str], None, None]:
 def _is_source(path: Path, root: Path) -> bool:
     if path.suffix != ".py" or not path.is_relative_to(root):
         return path == root / "pyproject.toml"
-    return not any(part.startswith(".") or part in _IGNORED for part in path.relative_to(root).parts)
+    return not any(part.startswith(".") or part in _IGNORED_DIRS for part in path.relative_to(root).parts)

@@ -31,7 +31,7 @@ from redrive.process.threads import LoopThreads, to_daemon_thread
 from redrive.producer.job_spec import scheduled
 from redrive.queues.database import DatabaseMechanism
 from redrive.queues.url import DATABASE
-from redrive.runtime import isolation as alone
+from redrive.runtime import isolation
 from redrive.runtime.backlog import BurstResult as BurstResult  # re-exported for compatibility with 0.3.0
 from redrive.runtime.backlog import kept_back, rest
 from redrive.runtime.consuming import Consumers
@@ -99,33 +99,33 @@ def run(
     Set ``owned`` if the process runs only this worker. After a signal it then exits soon after draining, even if
     handlers have left threads running.
     """
-    passed_on = supervised or forked() or parent_process() is not None
+    signals_are_forwarded = supervised or forked() or parent_process() is not None
     drain_s = app.worker_settings.drain_s
-    seen: list[signal.Signals] = []
+    received_signals: list[signal.Signals] = []
 
     async def main() -> BurstResult | None:
         stop = asyncio.Event()
         loop = asyncio.get_running_loop()
         threads = LoopThreads()
         loop.set_default_executor(threads)
-        drained_at = math.inf
+        drain_deadline = math.inf
 
-        def on_signal(number: signal.Signals) -> None:
-            nonlocal drained_at
-            seen.append(number)
-            if (seen.count(signal.SIGINT) if passed_on else len(seen)) > 1:
+        def on_signal(signum: signal.Signals) -> None:
+            nonlocal drain_deadline
+            received_signals.append(signum)
+            if (received_signals.count(signal.SIGINT) if signals_are_forwarded else len(received_signals)) > 1:
                 # No work is lost: the leases expire, and the reaper records each as an attempt.
                 _log.warning("second signal: stopping at once")
                 sys.stderr.flush()
                 os._exit(130)
             if not stop.is_set():
                 _log.info("draining")
-                drained_at = time.monotonic() + drain_s
+                drain_deadline = time.monotonic() + drain_s
                 stop.set()
 
-        for number in STOP_SIGNALS:
+        for signum in STOP_SIGNALS:
             with contextlib.suppress(NotImplementedError, ValueError, RuntimeError):
-                loop.add_signal_handler(number, on_signal, number)
+                loop.add_signal_handler(signum, on_signal, signum)
         try:
             return await work(
                 app,
@@ -138,12 +138,12 @@ def run(
             )
         finally:
             # Outcomes have been recorded where possible. Leftover handler threads get the remaining drain time.
-            threads.patience_s = max(0.0, min(drain_s, drained_at - time.monotonic()))
+            threads.patience_s = max(0.0, min(drain_s, drain_deadline - time.monotonic()))
             if owned and stop.is_set():
                 end_within(threads.patience_s + LEAVE_S)
 
     if solo is None:
-        alone.check_no_child()
+        isolation.check_no_child()
     # The worker owns this process, so it may change interpreter settings (docs/decisions/0012).
     sys.setswitchinterval(0.0005)
     with collected_less_often(), original_signals():
@@ -151,7 +151,7 @@ def run(
             return run_loop(main())
         finally:
             # A worker that is exiting keeps ignoring signals, because its parent may forward a duplicate SIGTERM.
-            if not (owned or (passed_on and seen)):
+            if not (owned or (signals_are_forwarded and received_signals)):
                 restore_signals()
 
 
@@ -167,7 +167,7 @@ def enable_logs() -> None:
 
 
 @contextlib.asynccontextmanager
-async def _sender() -> AsyncIterator[Sender]:
+async def _open_sender() -> AsyncIterator[Sender]:
     sender = Sender()
     try:
         yield sender
@@ -201,9 +201,9 @@ async def work(
     select_handlers(app)
     linger_s = _linger_s(linger, until_idle=until_idle, burst=burst)
     if solo is None:
-        alone.check_no_child()
+        isolation.check_no_child()
     elif not burst:
-        linger_s = alone.IDLE_S
+        linger_s = isolation.IDLE_S
     hooks = HookRunner(app)
     async with hooks.running(stop or asyncio.Event()):
         if stop is not None and stop.is_set():
@@ -222,9 +222,9 @@ async def _work(
     solo_command: Sequence[str] | None,
 ) -> BurstResult | None:
     """Assemble and run the worker. It enqueues the runs of every schedule, including those of other pools."""
-    wrapped = {name: with_middleware(job, app.hooks.registered.job) for name, job in app.job_handlers.items()}
+    wrapped_jobs = {name: with_middleware(job, app.hooks.registered.job) for name, job in app.job_handlers.items()}
     if solo is not None and (channel := inherited_channel()) is not None:
-        await serve(app, wrapped, channel)
+        await serve(app, wrapped_jobs, channel)
         return None
     ledger = app.ledger
     loop = asyncio.get_running_loop()
@@ -238,30 +238,38 @@ async def _work(
     if solo is not None:
         mechanism = _ReportingMechanism(mechanism, solo)
 
-    def told() -> None:
+    def wake_worker() -> None:
         with contextlib.suppress(RuntimeError):
             loop.call_soon_threadsafe(mechanism.hint)
 
-    idle_s = alone.BURST_IDLE_S if burst else alone.IDLE_S
-    children = alone.children_of(app, solo_command, told, idle_s) if solo is None else None
-    on_solo = alone.no_children(app) if children is None and settings.children and solo is None else None
-    rules = app.worker_settings.breaker
+    idle_s = isolation.BURST_IDLE_S if burst else isolation.IDLE_S
+    children = isolation.children_of(app, solo_command, wake_worker, idle_s) if solo is None else None
+    on_solo = isolation.no_children(app) if children is None and settings.children and solo is None else None
+    breaker_rules = app.worker_settings.breaker
     disabling = AutoDisabler(
-        ledger, app.destinations, app.publish_system_event, after_us=rules.disable_us, probe_us=rules.probe_us
+        ledger,
+        app.destinations,
+        app.publish_system_event,
+        after_us=breaker_rules.disable_us,
+        probe_us=breaker_rules.probe_us,
     )
     async with (
-        _sender() as sender,
+        _open_sender() as sender,
         open_outboxes(app.queues.values(), ledger) as outboxes,
-        isolated_handlers(app, wrapped, solo_command) as isolated,
+        isolated_handlers(app, wrapped_jobs, solo_command) as isolated,
     ):
-        handlers: dict[str, Handler] = {**wrapped, **isolated, **outboxes}
+        handlers: dict[str, Handler] = {**wrapped_jobs, **isolated, **outboxes}
         handlers[WebhookHandler.name] = _webhook_handler(app, catalog, sender, disabling)
         scheduler = scheduler_of(app, lambda: worker.number) if solo is None and app.known_schedules else None
-        look = None if scheduler is None else partial(to_daemon_thread, scheduler.look)
-        more = finishing_replays(app, look) if until_idle and solo is None else look
-        more = finishing_sweeps(app, more) if solo is None else more
-        more = partial(hooks.has_more, more)
-        consumers = Consumers(app, app.queues.values() if solo is None else (), more, bounded=burst or until_idle)
+        check_schedules_due = None if scheduler is None else partial(to_daemon_thread, scheduler.look)
+        has_more_work = (
+            finishing_replays(app, check_schedules_due) if until_idle and solo is None else check_schedules_due
+        )
+        has_more_work = finishing_sweeps(app, has_more_work) if solo is None else has_more_work
+        has_more_work = partial(hooks.has_more, has_more_work)
+        consumers = Consumers(
+            app, app.queues.values() if solo is None else (), has_more_work, bounded=burst or until_idle
+        )
         worker = Worker(
             ledger,
             mechanism,
@@ -287,35 +295,35 @@ async def _work(
             jobs.append(MaintenanceTask("scheduling", SCHEDULE_S, in_thread(scheduler.tick)))
         jobs = jobs if tickets is None else tickets.jobs(jobs, scheduler)
         maintenance = Maintenance(jobs, app.random, partial(take_turn, ledger))
-        beside = []
+        side_tasks = []
         if stop is not None:
-            beside.append(asyncio.create_task(_stop_when(stop, worker, children, settings.drain_s + 1.0)))
-        unsubscribe = ledger.subscribe(told) if tickets is None or tickets.temporary else lambda: None
+            side_tasks.append(asyncio.create_task(_stop_when(stop, worker, children, settings.drain_s + 1.0)))
+        unsubscribe = ledger.subscribe(wake_worker) if tickets is None or tickets.temporary else lambda: None
         try:
             if solo is not None:
-                _notify_parent(solo, alone.READY)
-            bound_s = linger_s if burst or solo is not None else None
+                _notify_parent(solo, isolation.READY)
+            idle_limit_s = linger_s if burst or solo is not None else None
             async with consumers.running(stop):
-                await worker.run(maintenance, until_idle=until_idle, linger_s=bound_s)
+                await worker.run(maintenance, until_idle=until_idle, linger_s=idle_limit_s)
             if worker.burst.spent and children is not None:
                 # The children's attempts are part of the burst run, so wait for them without a timeout.
                 joined = asyncio.ensure_future(to_daemon_thread(children.join))
-                await asyncio.wait({joined, *beside}, return_when=asyncio.FIRST_COMPLETED)
+                await asyncio.wait({joined, *side_tasks}, return_when=asyncio.FIRST_COMPLETED)
         finally:
             if children is not None:
                 await to_daemon_thread(children.close, settings.drain_s + 1.0)
             unsubscribe()
-            for task in beside:
+            for task in side_tasks:
                 task.cancel()
-            await asyncio.gather(*beside, return_exceptions=True)
+            await asyncio.gather(*side_tasks, return_exceptions=True)
             if tickets is not None:
                 await tickets.close(ran_out=worker.burst.spent)
             if not worker.retired:
                 app.hurry()
     if not worker.burst.spent:
         return None
-    kept, _ = await to_daemon_thread(kept_back, app)
-    return await to_daemon_thread(rest, app, worker.burst.next_due_at, kept)
+    blocked_count, _ = await to_daemon_thread(kept_back, app)
+    return await to_daemon_thread(rest, app, worker.burst.next_due_at, blocked_count)
 
 
 def _linger_s(linger: float | timedelta | str, *, until_idle: bool, burst: bool) -> float:
@@ -340,19 +348,19 @@ def _webhook_handler(
     app: Application, catalog: DestinationCache, sender: Sender, disabling: AutoDisabler
 ) -> WebhookHandler:
     """Create the webhook handler, with callbacks that disable or enable destinations based on their responses."""
-    rules = app.worker_settings.breaker
+    breaker_rules = app.worker_settings.breaker
 
-    async def gone(destination_id: str) -> None:
-        await to_daemon_thread(app.destinations.disable_gone, destination_id, rules.probe_us)
+    async def on_gone(destination_id: str) -> None:
+        await to_daemon_thread(app.destinations.disable_gone, destination_id, breaker_rules.probe_us)
         catalog.forget()
 
-    async def tried(destination_id: str, seq: int, delivered: bool) -> None:
+    async def on_trial_result(destination_id: str, seq: int, delivered: bool) -> None:
         await to_daemon_thread(disabling.tried, destination_id, seq, delivered=delivered)
         catalog.forget()
 
     # SQLite ledger time can stay ahead after the host clock is corrected, so use the host clock.
     clock = app.ledger.estimate if is_postgres(app.url) else wall_us
-    return WebhookHandler(catalog, sender, app.confirms, gone, tried, clock)
+    return WebhookHandler(catalog, sender, app.confirms, on_gone, on_trial_result, clock)
 
 
 def scheduler_of(app: Application, number: Callable[[], int]) -> Scheduler:
@@ -363,7 +371,7 @@ def scheduler_of(app: Application, number: Callable[[], int]) -> Scheduler:
 
 
 async def _stop_when(
-    stop: asyncio.Event, worker: Worker, children: alone.IsolatedProcessPool | None, within_s: float
+    stop: asyncio.Event, worker: Worker, children: isolation.IsolatedProcessPool | None, within_s: float
 ) -> None:
     await stop.wait()
     worker.stop()
@@ -377,18 +385,18 @@ class _ReportingMechanism:
     def __init__(self, inner: Mechanism, solo: int) -> None:
         self._inner = inner
         self.hint, self.wait = inner.hint, inner.wait
-        self._to = solo
+        self._parent_fd = solo
         self._reported = False
 
     async def receive(self, *arguments: Any, **options: Any) -> ClaimResult:
         claimed = await self._inner.receive(*arguments, **options)
         if claimed.leases and not self._reported:
             self._reported = True
-            _notify_parent(self._to, alone.WORKED)
+            _notify_parent(self._parent_fd, isolation.WORKED)
         return claimed
 
 
-def _notify_parent(solo: int, word: bytes) -> None:
+def _notify_parent(parent_fd: int, status_byte: bytes) -> None:
     """Send a status byte to the parent worker, ignoring errors if it has exited."""
     with contextlib.suppress(OSError):
-        os.write(solo, word)
+        os.write(parent_fd, status_byte)

@@ -78,11 +78,11 @@ class Supervisor:
         self._report = report
         self._first_pause_s = first_pause_s
         self._linger_s = linger_s
-        self._signals = 0
-        self._forwarded = 0
+        self._signal_count = 0
+        self._forwarded_count = 0
         self._first_signal = ""
         self._kill_at: float | None = None
-        self._refused = False
+        self._startup_refused = False
 
     def run(self) -> int:
         """Supervise the children and return their highest exit status. Call this in the main thread.
@@ -90,70 +90,70 @@ class Supervisor:
         A child killed by signal n counts as 128 + n, and one that cannot be spawned as at least 1. The first SIGTERM
         or SIGINT drains all children. The second kills them and returns 130.
         """
-        watched, held = os.pipe()
+        read_fd, write_fd = os.pipe()
         try:
-            with self._waking() as selector:
+            with self._signal_selector() as selector:
                 while True:
                     self._forward_signals()
-                    self._start_due(watched)
-                    self._give_up()
+                    self._start_due(read_fd)
+                    self._cancel_hopeless_restarts()
                     if not any(child.process or child.restart_at is not None for child in self._children):
                         break
                     selector.select(self._timeout())
                     self._reap()
         finally:
             # Closing the pipe stops the children even if the supervisor raised.
-            os.close(held)
-            os.close(watched)
-        if self._signals > 1:
+            os.close(write_fd)
+            os.close(read_fd)
+        if self._signal_count > 1:
             return INTERRUPTED
         return max((child.status for child in self._children), default=0)
 
     @contextlib.contextmanager
-    def _waking(self) -> Iterator[selectors.BaseSelector]:
+    def _signal_selector(self) -> Iterator[selectors.BaseSelector]:
         """Route signals to a pipe, so that none is missed between a check and the next sleep."""
         reader, writer = os.pipe()
         for fd in (reader, writer):
             os.set_blocking(fd, False)
         old_fd = signal.set_wakeup_fd(writer, warn_on_full_buffer=False)
-        old = {
+        old_handlers = {
             signal.SIGTERM: signal.signal(signal.SIGTERM, self._on_signal),
             signal.SIGINT: signal.signal(signal.SIGINT, self._on_signal),
-            signal.SIGCHLD: signal.signal(signal.SIGCHLD, lambda number, frame: None),
+            signal.SIGCHLD: signal.signal(signal.SIGCHLD, lambda signum, frame: None),
         }
         selector = _WakeupSelector(reader)
         try:
             yield selector
         finally:
             selector.close()
-            for number, handler in old.items():
-                signal.signal(number, handler)
+            for signum, handler in old_handlers.items():
+                signal.signal(signum, handler)
             signal.set_wakeup_fd(old_fd)
             os.close(reader)
             os.close(writer)
 
-    def _on_signal(self, number: int, frame: object) -> None:
-        self._signals += 1
-        self._first_signal = self._first_signal or signal.Signals(number).name
+    def _on_signal(self, signum: int, frame: object) -> None:
+        self._signal_count += 1
+        self._first_signal = self._first_signal or signal.Signals(signum).name
 
     def _forward_signals(self) -> None:
         """Forward new signals to the children and enforce the drain deadline."""
         # Read the counter once, so a signal that arrives now is handled by the next call.
-        signals = self._signals
-        if self._forwarded >= signals and not self._overdue():
+        signal_count = self._signal_count
+        if self._forwarded_count >= signal_count and not self._is_drain_overdue():
             return
-        if self._forwarded == 0 and signals == 1:
+        if self._forwarded_count == 0 and signal_count == 1:
             self._report(f"{self._first_signal}: draining {len(self._children)} workers; a second signal kills them")
             self._stop()
-        elif self._forwarded < signals:
+        elif self._forwarded_count < signal_count:
             self._report("second signal: killing the workers; their leases will expire")
             self._kill()
         else:
             self._report("killing a worker that exceeded the drain timeout; its leases will expire")
             self._kill()
-        self._forwarded = signals
+        self._forwarded_count = signal_count
 
-    def _overdue(self) -> bool:
+    def _is_drain_overdue(self) -> bool:
         return self._kill_at is not None and time.monotonic() >= self._kill_at
 
     def _stop(self) -> None:
@@ -174,13 +174,13 @@ class Supervisor:
     @property
     def was_stopped(self) -> bool:
         """Whether a stop signal was received."""
-        return self._signals > 0
+        return self._signal_count > 0
 
     @property
     def _stopping(self) -> bool:
-        return self._signals > 0 or self._refused
+        return self._signal_count > 0 or self._startup_refused
 
-    def _start_due(self, watched: int) -> None:
+    def _start_due(self, parent_fd: int) -> None:
         now = time.monotonic()
         for child in self._children:
             if child.restart_at is None or child.restart_at > now or self._stopping:
@@ -190,17 +190,17 @@ class Supervisor:
             try:
                 # Use a new session, so that Ctrl-C reaches only the supervisor and is forwarded once.
                 child.process = subprocess.Popen(  # noqa: S603 - the command is our own
-                    list(self._command(watched)),
-                    pass_fds=(watched,),
+                    list(self._command(parent_fd)),
+                    pass_fds=(parent_fd,),
                     start_new_session=True,
                 )
             except OSError as exc:  # out of processes, or a deploy is replacing the executable
                 child.refused_starts += 1
-                self._start_later(child, f"could not be started ({exc})")
+                self._schedule_restart(child, f"could not be started ({exc})")
             else:
                 child.refused_starts = 0
 
-    def _give_up(self) -> None:
+    def _cancel_hopeless_restarts(self) -> None:
         """Cancel restarts if no child is running and all have repeatedly failed to spawn."""
         waiting = [child for child in self._children if child.restart_at is not None]
         if not waiting or any(child.process for child in self._children):
@@ -212,38 +212,38 @@ class Supervisor:
                 child.status = max(child.status, 1)
 
     def _timeout(self) -> float | None:
-        moments = [child.restart_at for child in self._children if child.restart_at is not None]
+        wake_times = [child.restart_at for child in self._children if child.restart_at is not None]
         if self._kill_at is not None:
-            moments.append(self._kill_at)
-        return max(0.0, min(moments) - time.monotonic()) if moments else None
+            wake_times.append(self._kill_at)
+        return max(0.0, min(wake_times) - time.monotonic()) if wake_times else None
 
     def _reap(self) -> None:
         for child in self._children:
             if child.process is None or child.process.poll() is None:
                 continue
-            code = child.process.returncode
+            returncode = child.process.returncode
             pid, child.process = child.process.pid, None
-            child.status = 128 - code if code < 0 else code
+            child.status = 128 - returncode if returncode < 0 else returncode
             if self._stopping:
-                if code == -signal.SIGTERM:
+                if returncode == -signal.SIGTERM:
                     child.status = 0  # terminated before it started working
                 continue
-            how = _describe_exit(code)
+            exit_text = _describe_exit(returncode)
             if child.status in REFUSED:
                 self._report(f"worker {child.number} (pid {pid}) could not start; stopping all")
-                self._refused = True
+                self._startup_refused = True
                 self._stop()
-            elif self._until_idle and code == 0:
+            elif self._until_idle and returncode == 0:
                 continue
             else:
-                self._start_later(child, f"(pid {pid}) {how}")
+                self._schedule_restart(child, f"(pid {pid}) {exit_text}")
 
-    def _start_later(self, child: _SupervisedWorker, why: str) -> None:
+    def _schedule_restart(self, child: _SupervisedWorker, reason: str) -> None:
         now = time.monotonic()
         child.failures = 1 if now - child.started > STEADY_S else child.failures + 1
-        pause = min(self._first_pause_s * 2 ** min(child.failures - 1, 10), LAST_PAUSE_S)
-        child.restart_at = now + pause
-        self._report(f"worker {child.number} {why}; starting it again in {pause:g} s")
+        delay_s = min(self._first_pause_s * 2 ** min(child.failures - 1, 10), LAST_PAUSE_S)
+        child.restart_at = now + delay_s
+        self._report(f"worker {child.number} {reason}; starting it again in {delay_s:g} s")
 
 
 class _WakeupSelector(selectors.DefaultSelector):
@@ -273,7 +273,7 @@ def _describe_exit(code: int) -> str:
 def end_within(seconds: float) -> None:
     """Force the process to exit after ``seconds``, because Python would wait for all non-daemon threads."""
 
-    def end() -> None:
+    def force_exit() -> None:
         time.sleep(seconds)
         _log.warning("exiting although a thread started by a handler is still running")
         for stream in (sys.stdout, sys.stderr):
@@ -281,7 +281,7 @@ def end_within(seconds: float) -> None:
                 stream.flush()
         os._exit(0)
 
-    threading.Thread(target=end, name="redrive-end", daemon=True).start()
+    threading.Thread(target=force_exit, name="redrive-end", daemon=True).start()
 
 
 def stop_with_parent(fd: int, drain_s: Callable[[], float]) -> threading.Thread:

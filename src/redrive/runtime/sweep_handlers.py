@@ -56,10 +56,15 @@ class CleanupPolicies:
     def __init__(self, app: Application) -> None:
         self._app = app
         self._policies: dict[str, RetentionPolicy] = {}
-        self._serves = False
+        self._has_sweep_handler = False
         self._targets = SweptDatabases(lambda: app.place)
         self.sweeps = Sweeps(
-            self._policies, self._targets, lambda: app.ledger, self._queue, self._standing, self._period
+            self._policies,
+            self._targets,
+            lambda: app.ledger,
+            self._queue,
+            self._partition_state,
+            self._sweep_interval_us,
         )
         jobs = JobQueue(lambda: app.job_handlers, self._prepare, lambda prepared: app.accept(prepared))
         self.upkeep = SweepMaintenance(self._policies, self._targets, jobs).run
@@ -77,9 +82,9 @@ class CleanupPolicies:
 
     def serve_schedules(self) -> None:
         """Register the ``sweep`` handler that schedules use."""
-        if not self._serves:
-            self._app.handler(SWEEP, policy=PATIENT)(self._begin)
-            self._serves = True
+        if not self._has_sweep_handler:
+            self._app.handler(SWEEP, policy=PATIENT)(self._start_sweep)
+            self._has_sweep_handler = True
 
     def target(self, policy: str) -> SweptDatabase:
         """Return the database that a policy deletes from."""
@@ -89,7 +94,7 @@ class CleanupPolicies:
         """Close the connections to swept databases."""
         self._targets.close()
 
-    def _standing(self, delivery: str) -> str:
+    def _partition_state(self, delivery: str) -> str:
         """Return a partition's state, based on its delivery."""
         try:
             disposition = self._app.operations.show(delivery).disposition
@@ -98,44 +103,44 @@ class CleanupPolicies:
         # A delivery that has just finished was still running when its partition was read.
         return "running" if disposition in ("leased", "delivered", "no_op") else disposition
 
-    def _period(self, policy: str) -> int | None:
+    def _sweep_interval_us(self, policy: str) -> int | None:
         """Return the interval between a policy's scheduled sweeps in microseconds, or None if it has no schedule."""
         now = self._app.ledger.estimate()
-        found = [
-            following - coming
+        intervals = [
+            second_due - first_due
             for schedule in self._app.known_schedules.values()
             if schedule.handler == SWEEP and schedule.payload.get("policy") == policy
-            for coming, following in [tuple(islice(schedule.timing.after(now), 2))]
+            for first_due, second_due in [tuple(islice(schedule.timing.after(now), 2))]
         ]
-        return min(found, default=None)
+        return min(intervals, default=None)
 
-    def _begin(self, context: Context, job: Mapping[str, Any]) -> None:
+    def _start_sweep(self, context: Context, payload: Mapping[str, Any]) -> None:
         """Start the sweep for a schedule's due time. This is the ``sweep`` handler."""
-        if not isinstance(job, Mapping) or "policy" not in job:
+        if not isinstance(payload, Mapping) or "policy" not in payload:
             raise InvalidInput("a sweep's payload must include a policy", param="payload", hint='{"policy": "notes"}')
-        if job["policy"] == OWN_RETENTION:
-            self._retain(context)
+        if payload["policy"] == OWN_RETENTION:
+            self._run_retention(context)
             return
-        if job["policy"] not in self._policies:
-            raise not_here(self._app.ledger, context, UnknownPolicy(), f"this worker has no policy {job['policy']}")
-        due = job.get("due")
-        view = self.sweeps.run(job["policy"], None if due is None else datetime.fromisoformat(due))
-        coming = self.sweeps.forecast(view.policy)
-        if coming.too_long:
+        if payload["policy"] not in self._policies:
+            raise not_here(self._app.ledger, context, UnknownPolicy(), f"this worker has no policy {payload['policy']}")
+        due = payload.get("due")
+        view = self.sweeps.run(payload["policy"], None if due is None else datetime.fromisoformat(due))
+        forecast = self.sweeps.forecast(view.policy)
+        if forecast.too_long:
             _log.warning("%s is expected to overrun its schedule; run: redrive sweep forecast %s", view.id, view.policy)
 
-    def _retain(self, context: Context) -> None:
+    def _run_retention(self, context: Context) -> None:
         """Delete expired ledger rows, sleeping after each batch for as long as the batch took."""
 
-        def rest(took_s: float) -> bool:
-            time.sleep(took_s)
+        def sleep_between_batches(batch_s: float) -> bool:
+            time.sleep(batch_s)
             return context.holds_lease()
 
         rules = self._app.retention
         if rules is None or rules.shortest is None:
             raise not_here(self._app.ledger, context, RetentionNotSet(), "this worker has no ledger retention setting")
         take_turn(self._app.ledger, "retention", 0)  # records the time of this run
-        purge(self._app.ledger, rules, between=rest)
+        purge(self._app.ledger, rules, between=sleep_between_batches)
 
     def _prepare(self, handler: str, payload: Any, key: str, tenant: str) -> NewDelivery:
         """Build the delivery of an ``after_delete`` job."""
@@ -144,9 +149,21 @@ class CleanupPolicies:
 
     def _queue(self, partitions: Sequence[SweepPartition]) -> None:
         """Enqueue a sweep's partitions. They differ only in key and tenant, so the job is prepared once."""
-        app, one = self._app, partitions[0]
-        retry_policy = _retry_policy(self._policies[one.policy])
-        payload = {"policy": one.policy, "sweep": one.sweep}
-        spec = JobSpec(HANDLER, payload, one.key, one.label, destination=one.policy, policy=retry_policy)
-        first = prepare(spec, app.job_handlers[HANDLER], False, app.max_payload_bytes, app.ledger.estimate)
-        app.accept([first._replace(delivery_id=one.id, tenant=one.label, key_text=one.key) for one in partitions])
+        app, first_partition = self._app, partitions[0]
+        retry_policy = _retry_policy(self._policies[first_partition.policy])
+        payload = {"policy": first_partition.policy, "sweep": first_partition.sweep}
+        spec = JobSpec(
+            HANDLER,
+            payload,
+            first_partition.key,
+            first_partition.label,
+            destination=first_partition.policy,
+            policy=retry_policy,
+        )
+        template = prepare(spec, app.job_handlers[HANDLER], False, app.max_payload_bytes, app.ledger.estimate)
+        app.accept(
+            [
+                template._replace(delivery_id=partition.id, tenant=partition.label, key_text=partition.key)
+                for partition in partitions
+            ]
+        )

@@ -23,7 +23,7 @@ IDLE_S: Final = 5.0
 STANDBY_S: Final = 30.0
 """Maximum seconds between a worker's applications for the relay role."""
 _EXPIRE_S: Final = 0.4
-_AT_ONCE_S: Final = 0.001
+_NO_DELAY_S: Final = 0.001
 
 
 class TicketWorker:
@@ -36,7 +36,7 @@ class TicketWorker:
         self.temporary = temporary
         self.mechanism = TicketMechanism(app.ledger, self._broker, app.random, temporary=temporary)
         self._role = RelayRole(app, self._broker, self.mechanism.hint)
-        self._undeclared: Scheduler | None = None
+        self._undeclared_scheduler: Scheduler | None = None
         self._standby_s = 1.1 * EXPIRY_S
         """Short at first, because this worker may replace a killed relay whose role is about to expire."""
 
@@ -46,15 +46,15 @@ class TicketWorker:
 
     def jobs(self, jobs: Sequence[MaintenanceTask], scheduler: Scheduler | None) -> list[MaintenanceTask]:
         """Return the tasks to run in place of a database worker's ``jobs``."""
-        consuming = MaintenanceTask("taking tickets", _AT_ONCE_S, self.mechanism.consume)
+        consume_job = MaintenanceTask("taking tickets", _NO_DELAY_S, self.mechanism.consume)
         if self.temporary:
-            return [*jobs, consuming]
-        self._undeclared = scheduler
-        shared = [job for job in jobs if not job.per_worker]
+            return [*jobs, consume_job]
+        self._undeclared_scheduler = scheduler
+        shared_jobs = [job for job in jobs if not job.per_worker]
         return [
             *(job for job in jobs if job.per_worker),
-            consuming,
-            MaintenanceTask("electing a relay", _AT_ONCE_S, partial(self._stand_by, shared)),
+            consume_job,
+            MaintenanceTask("electing a relay", _NO_DELAY_S, partial(self._stand_by, shared_jobs)),
             MaintenanceTask("closing idle connections", _EXPIRE_S, self._expire_connections),
         ]
 
@@ -72,14 +72,14 @@ class TicketWorker:
         finally:
             await self._broker.close()
 
-    async def _stand_by(self, shared: Sequence[MaintenanceTask]) -> None:
+    async def _stand_by(self, shared_jobs: Sequence[MaintenanceTask]) -> None:
         """Serve as the relay if the role is free, then wait until it is time to apply again."""
-        if self._undeclared is not None:
-            await in_thread(self._undeclared.declare)()
-            self._undeclared = None
+        if self._undeclared_scheduler is not None:
+            await in_thread(self._undeclared_scheduler.declare)()
+            self._undeclared_scheduler = None
         self.mechanism.ticket_taken.clear()
         if await self._role.acquire(EXPIRY_S):
-            await self._role.serve(shared)
+            await self._role.serve(shared_jobs)
         try:
             async with asyncio.timeout(self._standby_s):
                 await asyncio.sleep(1.0)

@@ -49,17 +49,19 @@ OPTIONS: Final = {
 
 def parse_schedules(table: Mapping[str, Schedule] | Mapping[str, Any]) -> dict[str, Schedule]:
     """Parse the ``schedules`` setting. Raises :class:`InvalidInput` naming the invalid entry."""
-    found: dict[str, Schedule] = {}
+    schedules: dict[str, Schedule] = {}
     for name, values in table.items():
         if isinstance(values, Schedule):
-            found[name] = values
+            schedules[name] = values
             continue
-        where = f"schedules.{name}"
+        setting_path = f"schedules.{name}"
         if not isinstance(values, Mapping):
-            raise InvalidInput(f"{where} must be a table", param="schedules", hint='for example cron = "0 2 * * *"')
-        with errors_at(where, param="schedules"):
-            found[name] = _read_schedule(name, values)
-    return found
+            raise InvalidInput(
+                f"{setting_path} must be a table", param="schedules", hint='for example cron = "0 2 * * *"'
+            )
+        with errors_at(setting_path, param="schedules"):
+            schedules[name] = _read_schedule(name, values)
+    return schedules
 
 
 def build(name: str, **options: Any) -> Schedule:

@@ -45,25 +45,25 @@ class Scheduler:
         worker: Callable[[], int],
     ) -> None:
         self._ledger = ledger
-        self._known = tuple(known)
-        self._deliver = deliver
-        self._worker = worker
-        self._look_at = 0
+        self._schedules = tuple(known)
+        self._build_delivery = deliver
+        self._worker_number = worker
+        self._next_poll_at = 0
 
     def look(self) -> bool:
         """Run :meth:`tick` immediately, before a worker exits. Returns whether any schedule had work."""
-        self._look_at = 0
+        self._next_poll_at = 0
         try:
             self.tick(threading.Event())
         except Exception as exc:
             _log.error("scheduling failed: %s", exc)
             return False  # a scheduling failure must not prevent the worker from exiting
-        return self._look_at == 0
+        return self._next_poll_at == 0
 
     def declare(self, stop: threading.Event) -> None:
         """Record this worker's schedules, so that leaving them to a relay is not mistaken for removing them. Blocks."""
         self.look()  # first skip the due times of any period in which they really were removed
-        names = [schedule.name for schedule in self._known]
+        names = [schedule.name for schedule in self._schedules]
         self._ledger.transact_sync(lambda tx, now: schedules.declare(tx, now, names), "maintenance")
 
     def tick(self, stop: threading.Event) -> None:
@@ -72,113 +72,126 @@ class Scheduler:
         A failure in one schedule does not affect the others. The first error is raised at the end.
         """
         now = self._ledger.estimate()
-        if now < self._look_at:
+        if now < self._next_poll_at:
             return
-        found = {standing.name: standing for standing in self._ledger.peek_sync(lambda tx: schedules.every(tx, now))}
-        acted, failures = False, list[Exception]()
-        for schedule in self._known:
-            if self._has_work(schedule, found.get(schedule.name), now):
-                acted = True
+        states = {state.name: state for state in self._ledger.peek_sync(lambda tx: schedules.every(tx, now))}
+        had_work, failures = False, list[Exception]()
+        for schedule in self._schedules:
+            if self._has_work(schedule, states.get(schedule.name), now):
+                had_work = True
                 try:
-                    while self._ledger.transact_sync(partial(self._admit, schedule), "enqueue") and not stop.is_set():
+                    while (
+                        self._ledger.transact_sync(partial(self._process_chunk, schedule), "enqueue")
+                        and not stop.is_set()
+                    ):
                         pass
                 except Exception as exc:
                     failures.append(exc)
-        coming = [found[one.name].next_at for one in self._known if one.name in found and found[one.name].next_at > now]
-        self._look_at = 0 if acted else min([now + LOOK_US, *coming])
+        next_due_times = [
+            states[definition.name].next_at
+            for definition in self._schedules
+            if definition.name in states and states[definition.name].next_at > now
+        ]
+        self._next_poll_at = 0 if had_work else min([now + LOOK_US, *next_due_times])
         if failures:
             raise failures[0]
 
-    def _has_work(self, schedule: Schedule, standing: ScheduleState | None, now: int) -> bool:
+    def _has_work(self, schedule: Schedule, state: ScheduleState | None, now: int) -> bool:
         """Return whether the schedule needs a write transaction. Most polls do not."""
-        if standing is None or standing.timing != str(schedule.timing):
-            return standing is None or not self._is_overruled(standing)
-        free = not standing.busy or schedule.overlap is Overlap.ALLOW
-        if standing.next_at <= now and (free or schedule.overlap is Overlap.SKIP or standing.paused_at is not None):
+        if state is None or state.timing != str(schedule.timing):
+            return state is None or not self._is_overruled(state)
+        can_start = not state.busy or schedule.overlap is Overlap.ALLOW
+        if state.next_at <= now and (can_start or schedule.overlap is Overlap.SKIP or state.paused_at is not None):
             return True
-        return (standing.requested and free) or self._stands_for(standing)
+        return (state.requested and can_start) or self._should_take_over(state)
 
-    def _stands_for(self, standing: ScheduleState) -> bool:
+    def _should_take_over(self, state: ScheduleState) -> bool:
         """Return whether this worker should take over the schedule from an older or stopped worker."""
-        return standing.worker < self._worker() or not standing.live
+        return state.worker < self._worker_number() or not state.live
 
-    def _is_overruled(self, standing: ScheduleState) -> bool:
+    def _is_overruled(self, state: ScheduleState) -> bool:
         """Return whether a newer worker defines the schedule's timing."""
-        return standing.counts and standing.worker > self._worker()
+        return state.counts and state.worker > self._worker_number()
 
-    def _admit(self, schedule: Schedule, tx: Tx, now: int) -> bool:
+    def _process_chunk(self, schedule: Schedule, tx: Tx, now: int) -> bool:
         """Process one chunk of due times, and return whether more may remain."""
-        standing = schedules.lock(tx, now, schedule.name)
-        if standing is None:
+        state = schedules.lock(tx, now, schedule.name)
+        if state is None:
             first = next(schedule.timing.after(now))
-            schedules.begin(tx, now, schedule.name, str(schedule.timing), schedule.handler, self._worker(), first)
+            schedules.begin(
+                tx, now, schedule.name, str(schedule.timing), schedule.handler, self._worker_number(), first
+            )
             return False
-        if standing.timing != str(schedule.timing):
-            return not self._is_overruled(standing) and self._edit(schedule, standing, tx, now)
-        paused = standing.paused_at is not None
-        if standing.next_at <= now and not standing.live:
-            until = schedules.left_out_until(tx, standing, self._worker())
-            if until is not None and until > standing.decided_at:
-                self._pass_by(schedule, standing, until, tx, now)
+        if state.timing != str(schedule.timing):
+            return not self._is_overruled(state) and self._switch_timing(schedule, state, tx, now)
+        paused = state.paused_at is not None
+        if state.next_at <= now and not state.live:
+            until = schedules.left_out_until(tx, state, self._worker_number())
+            if until is not None and until > state.decided_at:
+                self._skip_removed_period(schedule, state, until, tx, now)
                 return True
-        due, more = come(schedule.timing, standing.decided_at, now, CHUNK)
-        decided = decide_due_times(schedule, due, now, more=more, paused=paused, busy=standing.busy)
-        taken = schedules.taken(tx, schedule.name, due)
-        runs = {at: starts_at(schedule, at) for at, how in decided if how is DueDecision.RUN and at not in taken}
-        runs |= {at: at for at in self._asked_for(schedule, tx, busy=standing.busy or bool(runs))}
-        items = [self._deliver(schedule, at)._replace(available_at=start) for at, start in runs.items()]
-        made = self._ledger.accept_own(tx, now, items)
-        skipped = [(at, decision, None) for at, decision in decided if decision is not DueDecision.RUN]
-        started = [(at, DueDecision.RUN, delivery.seq) for at, delivery in zip(runs, made, strict=True)]
+        due_times, has_more = come(schedule.timing, state.decided_at, now, CHUNK)
+        decisions = decide_due_times(schedule, due_times, now, more=has_more, paused=paused, busy=state.busy)
+        existing_runs = schedules.taken(tx, schedule.name, due_times)
+        runs = {
+            at: starts_at(schedule, at)
+            for at, decision in decisions
+            if decision is DueDecision.RUN and at not in existing_runs
+        }
+        runs |= {at: at for at in self._startable_requests(schedule, tx, busy=state.busy or bool(runs))}
+        items = [self._build_delivery(schedule, at)._replace(available_at=start) for at, start in runs.items()]
+        enqueued = self._ledger.accept_own(tx, now, items)
+        skipped = [(at, decision, None) for at, decision in decisions if decision is not DueDecision.RUN]
+        started = [(at, DueDecision.RUN, delivery.seq) for at, delivery in zip(runs, enqueued, strict=True)]
         schedules.record(tx, now, schedule.name, [*skipped, *started])
-        reached = decided[-1][0] if decided else standing.decided_at
-        standing = standing._replace(
+        reached = decisions[-1][0] if decisions else state.decided_at
+        state = state._replace(
             handler=schedule.handler,
-            worker=self._worker() if self._stands_for(standing) else standing.worker,
+            worker=self._worker_number() if self._should_take_over(state) else state.worker,
             decided_at=reached,
             next_at=next(schedule.timing.after(reached)),
-            run_seq=made[-1].seq if made else standing.run_seq,
+            run_seq=enqueued[-1].seq if enqueued else state.run_seq,
         )
-        schedules.move(tx, standing)
-        return more and bool(decided)
+        schedules.move(tx, state)
+        return has_more and bool(decisions)
 
     @staticmethod
-    def _pass_by(schedule: Schedule, standing: ScheduleState, until: int, tx: Tx, now: int) -> None:
+    def _skip_removed_period(schedule: Schedule, state: ScheduleState, until: int, tx: Tx, now: int) -> None:
         """Skip the due times from a period in which the application ran without this schedule."""
-        due, more = come(schedule.timing, standing.decided_at, until, CHUNK)
-        schedules.record(tx, now, schedule.name, [(at, DueDecision.EDITED, None) for at in due])
-        reached = due[-1] if more else until
-        schedules.move(tx, standing._replace(decided_at=reached, next_at=next(schedule.timing.after(reached))))
+        due_times, has_more = come(schedule.timing, state.decided_at, until, CHUNK)
+        schedules.record(tx, now, schedule.name, [(at, DueDecision.EDITED, None) for at in due_times])
+        reached = due_times[-1] if has_more else until
+        schedules.move(tx, state._replace(decided_at=reached, next_at=next(schedule.timing.after(reached))))
 
-    def _asked_for(self, schedule: Schedule, tx: Tx, *, busy: bool) -> list[int]:
+    def _startable_requests(self, schedule: Schedule, tx: Tx, *, busy: bool) -> list[int]:
         """Return the requested runs that can start now: all if overlap is allowed, otherwise at most one."""
         if schedule.overlap is Overlap.ALLOW:
             return schedules.requested(tx, schedule.name, CHUNK)
         return [] if busy else schedules.requested(tx, schedule.name, 1)
 
-    def _edit(self, schedule: Schedule, standing: ScheduleState, tx: Tx, now: int) -> bool:
+    def _switch_timing(self, schedule: Schedule, state: ScheduleState, tx: Tx, now: int) -> bool:
         """Switch to this worker's timing, and skip the unprocessed due times of the old timing."""
         try:
-            due, more = come(read_timing(standing.timing), standing.decided_at, now, CHUNK)
+            due_times, has_more = come(read_timing(state.timing), state.decided_at, now, CHUNK)
         except InvalidInput as exc:  # written by another release, or in a time zone unknown to this host
-            due, more = [at for at in (standing.next_at,) if at <= now], False
-            if due:
+            due_times, has_more = [at for at in (state.next_at,) if at <= now], False
+            if due_times:
                 _log.warning(
                     "schedule %s: cannot parse the previous timing, so only its first missed run is recorded: %s",
                     schedule.name,
                     exc.message,
                 )
-        schedules.record(tx, now, schedule.name, [(at, DueDecision.EDITED, None) for at in due])
-        if more:
-            standing = standing._replace(decided_at=due[-1])
+        schedules.record(tx, now, schedule.name, [(at, DueDecision.EDITED, None) for at in due_times])
+        if has_more:
+            state = state._replace(decided_at=due_times[-1])
         else:
-            since = max(now, standing.decided_at)  # another worker may have advanced it during the lock wait
-            standing = standing._replace(
+            since = max(now, state.decided_at)  # another worker may have advanced it during the lock wait
+            state = state._replace(
                 timing=str(schedule.timing),
                 handler=schedule.handler,
-                worker=self._worker(),
+                worker=self._worker_number(),
                 decided_at=since,
                 next_at=next(schedule.timing.after(since)),
             )
-        schedules.move(tx, standing)
-        return more
+        schedules.move(tx, state)
+        return has_more

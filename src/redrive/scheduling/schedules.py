@@ -39,7 +39,7 @@ from redrive.ledger.tx import Tx
 
 MOST: Final = 1000
 """Maximum number of due times that one call can request or list."""
-_END: Final = 2**62
+_MAX_TIMESTAMP: Final = 2**62
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +104,7 @@ class Schedules:
         self, ledger: Ledger, known: Mapping[str, Schedule], sweep_problem: Callable[[str], str | None] | None = None
     ) -> None:
         self._ledger = ledger
-        self._known = known
+        self._definitions = known
         self._sweep_problem = sweep_problem
 
     # Queries
@@ -117,19 +117,19 @@ class Schedules:
         now = self._ledger.estimate()
 
         def query(tx: Tx) -> list[ScheduleView]:
-            found = {one.name: _view(tx, one) for one in schedules.every(tx, now)}
-            for one in self._known.values():
-                found.setdefault(one.name, _view(tx, _begun(one, now)))
-            return [found[name] for name in sorted(found)]
+            views = {state.name: _schedule_view(tx, state) for state in schedules.every(tx, now)}
+            for definition in self._definitions.values():
+                views.setdefault(definition.name, _schedule_view(tx, _initial_state(definition, now)))
+            return [views[name] for name in sorted(views)]
 
         return [self._with_sweep(view) for view in self._ledger.read_sync(query)]
 
     def _with_sweep(self, view: ScheduleView) -> ScheduleView:
         """Add the outcome of the latest sweep. A scheduled run only starts a sweep, so its own success says little."""
-        rules = self._known.get(view.name)
-        if self._sweep_problem is None or rules is None or rules.handler != SWEEP:
+        definition = self._definitions.get(view.name)
+        if self._sweep_problem is None or definition is None or definition.handler != SWEEP:
             return view
-        policy = str(rules.payload.get("policy"))
+        policy = str(definition.payload.get("policy"))
         return replace(view, sweep_problem=self._start_problem(view.last, policy) or self._sweep_problem(policy))
 
     def _start_problem(self, run: OccurrenceView | None, policy: str) -> str | None:
@@ -145,7 +145,7 @@ class Schedules:
 
     def rules(self, name: str) -> Schedule | None:
         """Return this application's definition of the named schedule, or None if it has none."""
-        return self._known.get(name)
+        return self._definitions.get(name)
 
     @operation(Role.VIEWER, "view schedules")
     def next(self, name: str, count: int = 10, *, actor: str = "library") -> Sequence[int]:
@@ -160,15 +160,15 @@ class Schedules:
     @operation(Role.VIEWER, "view schedules")
     def timing(self, name: str, *, actor: str = "library") -> Timing:
         """Return the named schedule's timing from this application's definition, or else from the ledger."""
-        if name in self._known:
-            return self._known[name].timing
-        return read_timing(self._on_ledger(name).timing)
+        if name in self._definitions:
+            return self._definitions[name].timing
+        return read_timing(self._stored_state(name).timing)
 
-    def _on_ledger(self, name: str) -> ScheduleState:
-        found = self._ledger.read_sync(lambda tx: schedules.every(tx, 0, name))
-        if not found:
-            raise _unknown(name)
-        return found[0]
+    def _stored_state(self, name: str) -> ScheduleState:
+        states = self._ledger.read_sync(lambda tx: schedules.every(tx, 0, name))
+        if not states:
+            raise _not_found_error(name)
+        return states[0]
 
     @operation(Role.VIEWER, "view schedules")
     def history(
@@ -193,11 +193,16 @@ class Schedules:
         """
         if decision is not None and decision not in list(DueDecision):
             raise InvalidInput(f"decision must be one of: {', '.join(DueDecision)}", param="decision")
-        only, end = None if decision is None else DueDecision(decision), _END if before is None else before
-        found = self._ledger.read_sync(lambda tx: schedules.history(tx, name, end, only, min(limit, MOST)))
-        if not found and name not in self._ledger.read_sync(schedules.with_history):
+        decision_filter, end = (
+            None if decision is None else DueDecision(decision),
+            _MAX_TIMESTAMP if before is None else before,
+        )
+        occurrences = self._ledger.read_sync(
+            lambda tx: schedules.history(tx, name, end, decision_filter, min(limit, MOST))
+        )
+        if not occurrences and name not in self._ledger.read_sync(schedules.with_history):
             self.timing(name)  # raises NotFound for an unknown schedule
-        return [_occurrence(name, one) for one in found]
+        return [_occurrence_view(name, occurrence) for occurrence in occurrences]
 
     # Actions
 
@@ -225,18 +230,18 @@ class Schedules:
         Raises:
             InvalidInput: ``at`` is in the future.
         """
-        self._permit(name, actor)
-        given = None if at is None else utc_us(at)
+        self._authorize(name, actor)
+        requested_at = None if at is None else utc_us(at)
 
         def write(tx: Tx, now: int) -> OccurrenceView:
-            due = (now if given is None else given) // SECOND * SECOND
+            due = (now if requested_at is None else requested_at) // SECOND * SECOND
             if due > now:
                 raise InvalidInput(
                     f"{instant(due)} is in the future", param="at", hint="use a past time, or omit it to run now"
                 )
-            self._ask(tx, now, name, [due], reason, actor)
-            (found,) = schedules.history(tx, name, due + 1, None, 1)
-            return _occurrence(name, found)
+            self._request_runs(tx, now, name, [due], reason, actor)
+            (occurrence,) = schedules.history(tx, name, due + 1, None, 1)
+            return _occurrence_view(name, occurrence)
 
         return self._ledger.transact_sync(write)
 
@@ -266,18 +271,18 @@ class Schedules:
         Raises:
             InvalidInput: The range contains more than 1,000 due times.
         """
-        self._permit(name, actor)
+        self._authorize(name, actor)
         begin, end, timing = utc_us(since, "since"), utc_us(until, "until"), self.timing(name)
 
         def write(tx: Tx, now: int) -> int:
-            due, more = come(timing, begin - 1, min(end - 1, now), MOST)
-            if more:
+            due_times, has_more = come(timing, begin - 1, min(end - 1, now), MOST)
+            if has_more:
                 raise InvalidInput(
                     f"the range contains more than {MOST:,} due times",
                     param="until",
                     hint="split the backfill into shorter ranges",
                 )
-            return self._ask(tx, now, name, due, reason, actor)
+            return self._request_runs(tx, now, name, due_times, reason, actor)
 
         return self._ledger.transact_sync(write)
 
@@ -293,16 +298,16 @@ class Schedules:
         Raises:
             Conflict: The schedule is already paused.
         """
-        self._permit(name, actor, runs=False)
+        self._authorize(name, actor, runs=False)
         check_reason(reason)
 
         def write(tx: Tx, now: int) -> ScheduleView:
-            standing = self._lock(tx, now, name)
-            if standing.paused_at is not None:
-                raise Conflict(f"{name} is already paused by {standing.paused_by}: {standing.paused_why}", param="name")
+            state = self._lock(tx, now, name)
+            if state.paused_at is not None:
+                raise Conflict(f"{name} is already paused by {state.paused_by}: {state.paused_why}", param="name")
             schedules.pause(tx, name, now, check_label(actor, "actor"), reason)
             append_audit(tx, now, actor, "schedule.paused", f"schedule {name}", reason)
-            return _view(tx, self._lock(tx, now, name))
+            return _schedule_view(tx, self._lock(tx, now, name))
 
         return self._ledger.transact_sync(write)
 
@@ -321,17 +326,17 @@ class Schedules:
         Raises:
             NotFound: The schedule does not exist or is not paused.
         """
-        self._permit(name, actor)
+        self._authorize(name, actor)
 
         def write(tx: Tx, now: int) -> ScheduleView:
-            standing = self._lock(tx, now, name)
-            if standing.paused_at is None:
+            state = self._lock(tx, now, name)
+            if state.paused_at is None:
                 raise NotFound(f"{name} is not paused", param="name")
-            _pass_by(tx, now, standing)
-            schedules.request(tx, now, name, self._waited(tx, now, standing), check_label(actor, "actor"))
+            _skip_paused_times(tx, now, state)
+            schedules.request(tx, now, name, self._due_before_pause(tx, now, state), check_label(actor, "actor"))
             schedules.pause(tx, name, None, None, None)
             append_audit(tx, now, actor, "schedule.resumed", f"schedule {name}", reason)
-            return _view(tx, self._lock(tx, now, name))
+            return _schedule_view(tx, self._lock(tx, now, name))
 
         return self._ledger.transact_sync(write)
 
@@ -352,90 +357,98 @@ class Schedules:
         Raises:
             Conflict: The application or a running worker still defines the schedule, and would register it again.
         """
-        self._permit(name, actor)  # removal discards a pause, so it needs the same permission as resuming
+        self._authorize(name, actor)  # removal discards a pause, so it needs the same permission as resuming
         check_label(actor, "actor")
         check_reason(reason)
 
         def write(tx: Tx, now: int) -> ScheduleView:
-            standing = self._lock(tx, now, name)
-            if standing.live or name in self._known:
-                where = "the application" if name in self._known else f"running worker {standing.worker}"
+            state = self._lock(tx, now, name)
+            if state.live or name in self._definitions:
+                defined_by = "the application" if name in self._definitions else f"running worker {state.worker}"
                 raise Conflict(
-                    f"schedule {name} is still defined by {where}",
+                    f"schedule {name} is still defined by {defined_by}",
                     param="name",
                     hint=f"delete its definition and deploy first; to stop it now, use redrive schedule pause {name}",
                 )
-            before = json.dumps({"handler": standing.handler, "timing": standing.timing})
+            before = json.dumps({"handler": state.handler, "timing": state.timing})
             after = json.dumps({"skipped": schedules.remove(tx, now, name)})
             append_audit(tx, now, actor, "schedule.removed", f"schedule {name}", reason, before, after)
-            return _view(tx, standing)
+            return _schedule_view(tx, state)
 
         return self._ledger.transact_sync(write)
 
-    def _waited(self, tx: Tx, now: int, standing: ScheduleState) -> Sequence[int]:
+    def _due_before_pause(self, tx: Tx, now: int, state: ScheduleState) -> Sequence[int]:
         """Return the due times that were waiting when the pause began and should run now.
 
         Times at which the application ran without this schedule are excluded.
         """
-        since = standing.paused_at or 0
-        without = None if standing.live else schedules.left_out_until(tx, standing)
-        found = reversed(schedules.history(tx, standing.name, since, DueDecision.PAUSED, MOST))
-        due = [one.due_at for one in found if one.decided_at >= since and one.due_at > (without or 0)]
-        rules = self._known.get(standing.name) or Schedule(
-            standing.name, read_timing(standing.timing), standing.handler
-        )
+        since = state.paused_at or 0
+        removed_until = None if state.live else schedules.left_out_until(tx, state)
+        occurrences = reversed(schedules.history(tx, state.name, since, DueDecision.PAUSED, MOST))
+        due_times = [
+            occurrence.due_at
+            for occurrence in occurrences
+            if occurrence.decided_at >= since and occurrence.due_at > (removed_until or 0)
+        ]
+        definition = self._definitions.get(state.name) or Schedule(state.name, read_timing(state.timing), state.handler)
         # The scheduler applies the overlap rule when it starts the runs.
-        decided = decide_due_times(replace(rules, overlap=Overlap.ALLOW), due, now)
-        return [at for at, how in decided if how is DueDecision.RUN]
+        decisions = decide_due_times(replace(definition, overlap=Overlap.ALLOW), due_times, now)
+        return [at for at, decision in decisions if decision is DueDecision.RUN]
 
-    def _permit(self, name: str, actor: str, *, runs: bool = True) -> None:
+    def _authorize(self, name: str, actor: str, *, runs: bool = True) -> None:
         """Check that the actor may manage the schedule.
 
         A tenant's schedule requires access to that tenant. Sweep schedules, and schedules that this application does
         not define, require access to all tenants. With ``runs``, a sweep schedule also requires the admin role.
         """
-        known = self._known.get(name)
-        tenant = None if known is None or known.handler in SWEEPS else known.tenant
+        definition = self._definitions.get(name)
+        tenant = None if definition is None or definition.handler in SWEEPS else definition.tenant
         permit(actor, Role.OPERATOR, "manage schedules", tenant)
         if tenant is not None and not sees(actor, tenant, None):  # the actor has selected another tenant
-            raise _unknown(name)
-        if tenant is None and is_confined(actor) and (runs or known is None):
-            hint = "pass --app so that its tenant is known, or --all-tenants" if known is None else "pass --all-tenants"
+            raise _not_found_error(name)
+        if tenant is None and is_confined(actor) and (runs or definition is None):
+            hint = (
+                "pass --app so that its tenant is known, or --all-tenants"
+                if definition is None
+                else "pass --all-tenants"
+            )
             raise Forbidden(f"schedule {name} may affect tenants other than the selected one", param="name", hint=hint)
         if runs:
-            permit_work(actor, (known or self._on_ledger(name)).handler)
+            permit_work(actor, (definition or self._stored_state(name)).handler)
 
-    def _ask(self, tx: Tx, now: int, name: str, due: Sequence[int], reason: str | None, actor: str) -> int:
+    def _request_runs(self, tx: Tx, now: int, name: str, due: Sequence[int], reason: str | None, actor: str) -> int:
         self._lock(tx, now, name)
-        asked = schedules.request(tx, now, name, due, check_label(actor, "actor"))
-        if asked:
-            told = json.dumps({"runs": asked, "first": instant(due[0]), "last": instant(due[-1])}, sort_keys=True)
-            append_audit(tx, now, actor, "schedule.triggered", f"schedule {name}", reason, None, told)
-        return asked
+        requested_count = schedules.request(tx, now, name, due, check_label(actor, "actor"))
+        if requested_count:
+            details = json.dumps(
+                {"runs": requested_count, "first": instant(due[0]), "last": instant(due[-1])}, sort_keys=True
+            )
+            append_audit(tx, now, actor, "schedule.triggered", f"schedule {name}", reason, None, details)
+        return requested_count
 
     def _lock(self, tx: Tx, now: int, name: str) -> ScheduleState:
         """Lock the schedule's row, creating it if no worker has registered the schedule yet."""
-        standing = schedules.lock(tx, now, name)
-        if standing is None:
-            if name not in self._known:
-                raise _unknown(name)
-            standing = _begun(self._known[name], now)
-            schedules.begin(tx, now, name, standing.timing, standing.handler, 0, standing.next_at)
-        return standing
+        state = schedules.lock(tx, now, name)
+        if state is None:
+            if name not in self._definitions:
+                raise _not_found_error(name)
+            state = _initial_state(self._definitions[name], now)
+            schedules.begin(tx, now, name, state.timing, state.handler, 0, state.next_at)
+        return state
 
 
-def _pass_by(tx: Tx, now: int, standing: ScheduleState) -> None:
+def _skip_paused_times(tx: Tx, now: int, state: ScheduleState) -> None:
     """Record all unprocessed due times as skipped by the pause."""
-    timing, more = read_timing(standing.timing), True
-    while more:
-        due, more = come(timing, standing.decided_at, now, MOST)
-        schedules.record(tx, now, standing.name, [(at, DueDecision.PAUSED, None) for at in due])
-        reached = due[-1] if due else standing.decided_at
-        standing = standing._replace(decided_at=reached, next_at=next(timing.after(reached)))
-    schedules.move(tx, standing)
+    timing, has_more = read_timing(state.timing), True
+    while has_more:
+        due_times, has_more = come(timing, state.decided_at, now, MOST)
+        schedules.record(tx, now, state.name, [(at, DueDecision.PAUSED, None) for at in due_times])
+        reached = due_times[-1] if due_times else state.decided_at
+        state = state._replace(decided_at=reached, next_at=next(timing.after(reached)))
+    schedules.move(tx, state)
 
 
-def _begun(schedule: Schedule, now: int) -> ScheduleState:
+def _initial_state(schedule: Schedule, now: int) -> ScheduleState:
     """Return the initial state of a new schedule."""
     first = next(schedule.timing.after(now))
     row = (schedule.name, str(schedule.timing), schedule.handler, 0, False, False, now, first)
@@ -444,7 +457,7 @@ def _begun(schedule: Schedule, now: int) -> ScheduleState:
     )
 
 
-def _unknown(name: str) -> NotFound:
+def _not_found_error(name: str) -> NotFound:
     return NotFound(
         f"there is no schedule {name!r}",
         param="name",
@@ -452,29 +465,29 @@ def _unknown(name: str) -> NotFound:
     )
 
 
-def _view(tx: Tx, one: ScheduleState) -> ScheduleView:
-    ran = schedules.history(tx, one.name, _END, DueDecision.RUN, 1)
+def _schedule_view(tx: Tx, state: ScheduleState) -> ScheduleView:
+    last_runs = schedules.history(tx, state.name, _MAX_TIMESTAMP, DueDecision.RUN, 1)
     return ScheduleView(
-        name=one.name,
-        timing=one.timing,
-        handler=one.handler,
-        next_at=one.next_at,
-        running=bool(one.busy),
-        live=bool(one.live),
-        last=_occurrence(one.name, ran[0]) if ran else None,
-        paused_at=one.paused_at,
-        paused_by=one.paused_by,
-        paused_why=one.paused_why,
+        name=state.name,
+        timing=state.timing,
+        handler=state.handler,
+        next_at=state.next_at,
+        running=bool(state.busy),
+        live=bool(state.live),
+        last=_occurrence_view(state.name, last_runs[0]) if last_runs else None,
+        paused_at=state.paused_at,
+        paused_by=state.paused_by,
+        paused_why=state.paused_why,
     )
 
 
-def _occurrence(name: str, one: Occurrence) -> OccurrenceView:
+def _occurrence_view(name: str, occurrence: Occurrence) -> OccurrenceView:
     return OccurrenceView(
         schedule=name,
-        due_at=one.due_at,
-        decision=one.decision,
-        decided_at=one.decided_at,
-        actor=one.actor,
-        delivery=None if one.delivery_id is None else to_text("dlv", one.delivery_id),
-        disposition=None if one.disposition is None else Disposition(one.disposition).label,
+        due_at=occurrence.due_at,
+        decision=occurrence.decision,
+        decided_at=occurrence.decided_at,
+        actor=occurrence.actor,
+        delivery=None if occurrence.delivery_id is None else to_text("dlv", occurrence.delivery_id),
+        disposition=None if occurrence.disposition is None else Disposition(occurrence.disposition).label,
     )

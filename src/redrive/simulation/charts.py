@@ -31,62 +31,62 @@ def render(scenario: Scenario, results: Sequence[SimulationResult]) -> Html:
 
 
 def _sections(scenario: Scenario, results: Sequence[SimulationResult]) -> Iterator[Html]:
-    main, *others = summary.by_fleet(results).values()
-    yield from _figures(main)
+    main_results, *other_fleets = summary.by_fleet(results).values()
+    yield from _statistics_section(main_results)
     yield report.paragraph(
         "These figures are simulated, not measured. Each dead letter is one operator touch, or two if someone must "
         "also check whether it took effect."
     )
-    if any(result.delivered for result in main):
+    if any(result.delivered for result in main_results):
         yield report.chart(
             "Latency against attempts and operator touches",
             "Lower left is better. Latency covers only successful deliveries, so a policy that gives up early looks "
             "fast and pays in operator touches.",
-            partial(_trade_offs, scenario, main),
+            partial(_draw_trade_offs, scenario, main_results),
         )
         yield report.chart(
             "Cumulative success",
             "The share of all deliveries that succeeded within a given time. The gap below 100% is dead letters.",
-            partial(_successes, scenario, main),
+            partial(_draw_successes, scenario, main_results),
         )
     yield report.chart(
         "Backlog and attempts over time",
         "After an incident, the backlog should return to its earlier level. A steep rise in attempts is extra load on "
         "the destination.",
-        partial(_timeline, scenario, main),
+        partial(_draw_timeline, scenario, main_results),
     )
-    for cold in others:
+    for cold_results in other_fleets:
         yield report.chart(
             "Warm fleet against scale from zero",
             f"A new worker takes {span(scenario.workers.startup)} to start. When scaling from zero, a worker stops "
             f"after {span(scenario.workers.linger)} without work.",
-            partial(_fleets, main, cold),
-            height=1.1 + 0.55 * len(main),
+            partial(_draw_fleets, main_results, cold_results),
+            height=1.1 + 0.55 * len(main_results),
         )
-        yield from _figures(cold)
-    if main[0].attempts:
+        yield from _statistics_section(cold_results)
+    if main_results[0].attempts:
         yield report.chart(
             "Minimum drain time by slots and rate",
-            f"The time that the attempts of the policy {main[0].policy} need at maximum throughput, without waiting "
+            f"The time that the attempts of the policy {main_results[0].policy} need at maximum throughput, without waiting "
             "for arrivals or backoff. The outlined cell is this scenario.",
-            partial(_capacity, scenario, main[0]),
+            partial(_draw_capacity, scenario, main_results[0]),
             height=2.8 if lowest_rate(scenario) else 1.2,
         )
     yield report.heading("Scenario")
     yield report.code(scenario.source)
 
 
-def _figures(results: Sequence[SimulationResult]) -> Iterator[Html]:
+def _statistics_section(results: Sequence[SimulationResult]) -> Iterator[Html]:
     yield report.heading(summary.FLEET_TITLES[results[0].fleet])
     yield report.table(["Policy", *(result.policy for result in results)], summary.rows(results))
 
 
-def _legend(figure: Figure, axes: Axes) -> None:
+def _add_legend(figure: Figure, axes: Axes) -> None:
     handles, labels = axes.get_legend_handles_labels()
     figure.legend(handles, labels, loc="outside upper left", ncols=min(6, 100 // (max(map(len, labels)) + 7)))
 
 
-def _trade_offs(scenario: Scenario, results: Sequence[SimulationResult], figure: Figure) -> None:
+def _draw_trade_offs(scenario: Scenario, results: Sequence[SimulationResult], figure: Figure) -> None:
     left, right = figure.subplots(1, 2, sharey=True, gridspec_kw={"wspace": 0.06})
     latencies = [(result.p99_us or math.nan) / SECOND for result in results]
     for axes, label, costs in (
@@ -104,10 +104,10 @@ def _trade_offs(scenario: Scenario, results: Sequence[SimulationResult], figure:
         axes.margins(0.08)
     left.set_ylabel("p99 time to success")
     report.duration_axis(left.yaxis)
-    _legend(figure, left)
+    _add_legend(figure, left)
 
 
-def _successes(scenario: Scenario, results: Sequence[SimulationResult], figure: Figure) -> None:
+def _draw_successes(scenario: Scenario, results: Sequence[SimulationResult], figure: Figure) -> None:
     axes = figure.subplots()
     ages = [age for result in results for age, _ in result.successes]
     start, end = min(ages) / 1.5, max(ages) * 1.5
@@ -124,13 +124,15 @@ def _successes(scenario: Scenario, results: Sequence[SimulationResult], figure: 
     axes.legend(loc="lower right")
 
 
-def _timeline(scenario: Scenario, results: Sequence[SimulationResult], figure: Figure) -> None:
+def _draw_timeline(scenario: Scenario, results: Sequence[SimulationResult], figure: Figure) -> None:
     backlog, attempts = figure.subplots(1, 2, sharex=True)
     start, end = results[0].timeline[0].at, max(result.timeline[-1].at for result in results)
     # A few stragglers can retry for days, which would squeeze the rest of the run against the axis.
-    busy = [sample.at for result in results for sample in result.timeline if sample.backlog > scenario.deliveries / 100]
-    busy_until = max([*busy, *(group.at + group.over for group in scenario.arrivals)])
-    shown = min(end, start + max(SECOND, (busy_until - start) * 3 // 2))
+    busy_times = [
+        sample.at for result in results for sample in result.timeline if sample.backlog > scenario.deliveries / 100
+    ]
+    busy_until = max([*busy_times, *(group.at + group.over for group in scenario.arrivals)])
+    axis_end = min(end, start + max(SECOND, (busy_until - start) * 3 // 2))
     for result, colour, dashes in zip(results, COLOURS, _DASHES, strict=False):
         samples = [*result.timeline, result.timeline[-1]._replace(at=end)]
         times = [sample.at / SECOND for sample in samples]
@@ -143,16 +145,16 @@ def _timeline(scenario: Scenario, results: Sequence[SimulationResult], figure: F
         for number, kill in enumerate(scenario.terminations):
             axes.axvline(kill.at / SECOND, color=SOFT, lw=1, ls=":", label=None if number else "workers killed")
         axes.set_title(title)
-        axes.set_xlabel("Time" if shown == end else f"Time (the last delivery ends at {span(end)})")
-        axes.set_xlim(min(group.at for group in scenario.arrivals) / SECOND, shown / SECOND)
+        axes.set_xlabel("Time" if axis_end == end else f"Time (the last delivery ends at {span(end)})")
+        axes.set_xlim(min(group.at for group in scenario.arrivals) / SECOND, axis_end / SECOND)
         axes.set_ylim(0, max(1, axes.get_ylim()[1]))
         axes.locator_params("y", integer=True, nbins=6)
         axes.yaxis.set_major_formatter("{x:,.0f}")
         report.duration_axis(axes.xaxis, 5)
-    _legend(figure, backlog)
+    _add_legend(figure, backlog)
 
 
-def _fleets(warm: Sequence[SimulationResult], cold: Sequence[SimulationResult], figure: Figure) -> None:
+def _draw_fleets(warm: Sequence[SimulationResult], cold: Sequence[SimulationResult], figure: Figure) -> None:
     measures: dict[str, Callable[[SimulationResult], int | None]] = {
         "Worker time": lambda result: result.worker_time_us,
         "p50 time to success": lambda result: result.p50_us,
@@ -171,10 +173,10 @@ def _fleets(warm: Sequence[SimulationResult], cold: Sequence[SimulationResult], 
         axes.spines["bottom"].set_visible(False)
     panels[0].set_yticks(range(len(warm)), [result.policy for result in warm])
     panels[0].invert_yaxis()
-    _legend(figure, panels[0])
+    _add_legend(figure, panels[0])
 
 
-def _capacity(scenario: Scenario, result: SimulationResult, figure: Figure) -> None:
+def _draw_capacity(scenario: Scenario, result: SimulationResult, figure: Figure) -> None:
     axes = figure.subplots()
     rate, slots = lowest_rate(scenario), usable_slots(scenario)
     columns = sorted({math.ceil(slots * scale) for scale in (1 / 16, 1 / 8, *_SCALES)})

@@ -30,7 +30,7 @@ _STEPS_PER_UPDATE: Final = 20_000
 def simulate(
     scenario: Scenario,
     fleets: Sequence[Scaling] = tuple(Scaling),
-    progress: Callable[[int, int], None] = lambda done, total: None,
+    progress: Callable[[int, int], None] = lambda finished, total: None,
 ) -> list[SimulationResult]:
     """Run each policy on each fleet until every delivery has succeeded or become a dead letter.
 
@@ -47,7 +47,7 @@ def simulate(
     results: list[SimulationResult] = []
     for fleet, policy in runs:
         log = _SimulationRun(workload, policy, fleet).run(
-            lambda done: progress(len(results) * count + done, len(runs) * count)
+            lambda finished: progress(len(results) * count + finished, len(runs) * count)
         )
         results.append(summarize(workload, policy, fleet, log))
     return results
@@ -93,12 +93,12 @@ class _SimulationRun:
         clock.call_at(self._arrivals[0], self._arrive, 0)
         for termination in self._scenario.terminations:
             clock.call_at(termination.at, self._terminate, termination.workers)
-        first, retries, ends = self._due_first, self._due_retries, log.ends
+        first_attempts, retries, ends = self._due_first, self._due_retries, log.ends
         while len(ends) < count:
             self._check_size()
             for _ in range(_STEPS_PER_UPDATE):
                 clock.step()
-                if first or retries:
+                if first_attempts or retries:
                     self._dispatch()
                 if len(ends) == count:
                     break
@@ -139,10 +139,10 @@ class _SimulationRun:
 
     def _dispatch(self) -> None:
         """Start as many due deliveries as the limits and the free slots allow."""
-        first, retries = self._due_first, self._due_retries
-        while first or retries:
-            if first and first[0].finished:
-                first.popleft()
+        first_attempts, retries = self._due_first, self._due_retries
+        while first_attempts or retries:
+            if first_attempts and first_attempts[0].finished:
+                first_attempts.popleft()
             elif retries and retries[0].finished:
                 retries.popleft()
             elif (opens_at := self._throttle.opens_at()) > self._clock.now:
@@ -152,12 +152,12 @@ class _SimulationRun:
                 return
             elif not self._fleet.available:
                 if self._fleet.unstarted:
-                    self._fleet.scale_up(min(len(first) + len(retries), self._throttle.room()))
+                    self._fleet.scale_up(min(len(first_attempts) + len(retries), self._throttle.room()))
                 return
-            elif retries and (not first or self._lanes.wants(1).retry):
+            elif retries and (not first_attempts or self._lanes.wants(1).retry):
                 self._start(retries.popleft())
             else:
-                self._start(first.popleft())
+                self._start(first_attempts.popleft())
 
     def _start(self, delivery: _Delivery) -> None:
         now = self._clock.now
@@ -175,11 +175,11 @@ class _SimulationRun:
 
     def _confirm_then_send(self, number: int, draws: RandomDraws) -> tuple[Outcome, int]:
         """Check for an earlier effect, which takes as long as a request, and send only if there was none."""
-        now, check = self._clock.now, min(draws.latency, self._scenario.destination.timeout)
-        if settled := confirmed(self._receiver.confirm(number, now, draws)):
-            return settled, check
+        now, check_us = self._clock.now, min(draws.latency, self._scenario.destination.timeout)
+        if confirmed_outcome := confirmed(self._receiver.confirm(number, now, draws)):
+            return confirmed_outcome, check_us
         outcome, duration = self._receiver.respond(number, now, draws)
-        return ruled_out(outcome), check + duration
+        return ruled_out(outcome), check_us + duration
 
     def _finish(self, attempt: tuple[_Delivery, SimulatedWorker]) -> None:
         delivery, worker = attempt
@@ -196,7 +196,7 @@ class _SimulationRun:
         """Kill workers. Their attempts end when the leases expire, which were extended after every third of a lease."""
         self._fleet.kill(workers)
         now, lease = self._clock.now, self._scenario.workers.lease
-        for delivery in [one for one, worker in self._running.items() if worker.stopped]:
+        for delivery in [running_delivery for running_delivery, worker in self._running.items() if worker.stopped]:
             self._stop_running(delivery)
             delivery.outcome = WORKER_LOST
             extended_at = now - (now - delivery.started_at) % (lease // 3)

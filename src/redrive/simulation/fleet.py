@@ -74,7 +74,7 @@ class Fleet:
             self.available.append(worker)
         worker.busy -= 1
         if not (worker.busy or self._is_warm):
-            self._idle(worker)
+            self._mark_idle(worker)
 
     def scale_up(self, waiting: int) -> None:
         """Start enough workers for ``waiting`` more attempts, up to the size of the fleet."""
@@ -84,7 +84,7 @@ class Fleet:
             self.unstarted -= 1
             self._starting += 1
             self.cold_starts += 1
-            self._clock.call_at(self._clock.now + settings.startup, self._ready, SimulatedWorker())
+            self._clock.call_at(self._clock.now + settings.startup, self._on_ready, SimulatedWorker())
 
     def kill(self, count: int) -> None:
         """Stop the ``count`` oldest workers at once. A warm fleet replaces them."""
@@ -93,13 +93,13 @@ class Fleet:
         if self._is_warm:
             self.scale_up(self._settings.count * self._settings.slots)
 
-    def _ready(self, worker: SimulatedWorker) -> None:
+    def _on_ready(self, worker: SimulatedWorker) -> None:
         self._starting -= 1
         self._running.append(worker)
         self.available.append(worker)
-        self._idle(worker)
+        self._mark_idle(worker)
 
-    def _idle(self, worker: SimulatedWorker) -> None:
+    def _mark_idle(self, worker: SimulatedWorker) -> None:
         worker.idle_since = self._clock.now
         if not (self._is_warm or worker.has_idle_timer):
             self._set_idle_timer(worker)

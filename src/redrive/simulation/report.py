@@ -81,13 +81,13 @@ def prepare(path: Path) -> None:
         ) from None
     try:
         if path.is_dir():
-            raise _unwritable(path, "it is a directory")
+            raise _unwritable_error(path, "it is a directory")
         if not path.parent.is_dir():
-            raise _unwritable(path, "its directory does not exist")
+            raise _unwritable_error(path, "its directory does not exist")
         if not os.access(path if path.exists() else path.parent, os.W_OK):
-            raise _unwritable(path, "permission denied")
+            raise _unwritable_error(path, "permission denied")
     except OSError as exc:
-        raise _unwritable(path, exc.strerror) from None
+        raise _unwritable_error(path, exc.strerror) from None
 
 
 def write(path: Path, document: Html) -> None:
@@ -95,10 +95,10 @@ def write(path: Path, document: Html) -> None:
     try:
         path.write_text(document, encoding="utf-8", errors="replace")
     except OSError as exc:
-        raise _unwritable(path, exc.strerror) from None
+        raise _unwritable_error(path, exc.strerror) from None
 
 
-def _unwritable(path: Path, reason: str | None) -> InvalidInput:
+def _unwritable_error(path: Path, reason: str | None) -> InvalidInput:
     return InvalidInput(f"cannot write {path}: {reason}", param="html", hint="give --html the path of a writable file")
 
 

@@ -80,7 +80,9 @@ class SimulationResult:
 
     def as_dict(self) -> dict[str, Any]:
         """Return the figures, without the chart data, for JSON output."""
-        return {one.name: getattr(self, one.name) for one in fields(self) if one.repr}
+        return {
+            result_field.name: getattr(self, result_field.name) for result_field in fields(self) if result_field.repr
+        }
 
 
 def summarize(workload: Workload, policy: str, fleet: Scaling, log: Measurements) -> SimulationResult:
@@ -88,7 +90,7 @@ def summarize(workload: Workload, policy: str, fleet: Scaling, log: Measurements
     scenario, latencies, attempts = workload.scenario, sorted(log.latencies), len(log.starts)
     slots = scenario.workers.count * scenario.workers.slots
     mean_duration = log.busy / attempts if attempts else None
-    ceiling = capacity(slots, mean_duration, lowest_rate(scenario), scenario.limits.concurrency)
+    max_capacity = capacity(slots, mean_duration, lowest_rate(scenario), scenario.limits.concurrency)
     return SimulationResult(
         policy=policy,
         fleet=fleet,
@@ -108,8 +110,8 @@ def summarize(workload: Workload, policy: str, fleet: Scaling, log: Measurements
         busy_time_us=log.busy,
         drain_us=log.ends[-1] - workload.arrivals[0],
         minimum_drain_us=minimum_drain(scenario, log.admitted, log.busy),
-        max_throughput=ceiling.per_second,
-        bottleneck=ceiling.bound,
+        max_throughput=max_capacity.per_second,
+        bottleneck=max_capacity.bound,
         admitted=log.admitted,
         timeline=_timeline(workload.arrivals, log),
         successes=_successes(latencies),
@@ -146,9 +148,9 @@ def minimum_drain(scenario: Scenario, attempts: int, busy: int, slots: int | Non
     return round(max([busy / (slots or usable_slots(scenario)), *by_rate]))
 
 
-def _percentile(ordered: Sequence[int], percent: int) -> int | None:
+def _percentile(sorted_values: Sequence[int], percent: int) -> int | None:
     """Return a percentile by the nearest-rank method."""
-    return ordered[math.ceil(len(ordered) * percent / 100) - 1] if ordered else None
+    return sorted_values[math.ceil(len(sorted_values) * percent / 100) - 1] if sorted_values else None
 
 
 def _timeline(arrivals: Sequence[int], log: Measurements) -> list[Sample]:
@@ -166,9 +168,12 @@ def _timeline(arrivals: Sequence[int], log: Measurements) -> list[Sample]:
     ]
 
 
-def _successes(ordered: Sequence[int]) -> list[tuple[int, int]]:
+def _successes(sorted_latencies: Sequence[int]) -> list[tuple[int, int]]:
     """Sample the distribution of latencies evenly on a logarithmic scale."""
-    if not ordered:
+    if not sorted_latencies:
         return []
-    ages = {round(ordered[0] * (ordered[-1] / ordered[0]) ** (point / _POINTS)) for point in range(_POINTS + 1)}
-    return [(age, bisect_right(ordered, age)) for age in sorted(ages)]
+    ages = {
+        round(sorted_latencies[0] * (sorted_latencies[-1] / sorted_latencies[0]) ** (point / _POINTS))
+        for point in range(_POINTS + 1)
+    }
+    return [(age, bisect_right(sorted_latencies, age)) for age in sorted(ages)]

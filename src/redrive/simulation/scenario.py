@@ -139,9 +139,9 @@ def built_in() -> dict[str, str]:
 
 def load(name_or_path: str) -> Scenario:
     """Load the built-in scenario with this name, or else the file at this path. Raises :class:`InvalidInput`."""
-    shipped = built_in()
-    if name_or_path in shipped:
-        return parse(shipped[name_or_path], name_or_path)
+    built_ins = built_in()
+    if name_or_path in built_ins:
+        return parse(built_ins[name_or_path], name_or_path)
     try:
         with Path(name_or_path).open("rb") as file:
             data = file.read(MAX_BYTES + 1)
@@ -149,7 +149,7 @@ def load(name_or_path: str) -> Scenario:
         raise InvalidInput(
             f"cannot read the scenario {name_or_path}: {exc.strerror}",
             param="scenario",
-            hint=f"give the path of a TOML file, or one of {', '.join(shipped)}",
+            hint=f"give the path of a TOML file, or one of {', '.join(built_ins)}",
         ) from None
     if len(data) > MAX_BYTES:
         raise InvalidInput(
@@ -165,32 +165,32 @@ def parse(text: str, name: str = "scenario") -> Scenario:
     with errors_at(param="scenario"):
         values = parse_toml(text, name, example='over = "5m"')
     with errors_at(name):
-        root = TomlTable(values, "", [key for key in _keys(Scenario) if key not in ("name", "source")])
-        workers = _workers(root.table("workers", _keys(Workers)))
+        root = TomlTable(values, "", [key for key in _field_names(Scenario) if key not in ("name", "source")])
+        workers = _parse_workers(root.table("workers", _field_names(Workers)))
         return Scenario(
             name=name,
             description=root.text("description", 1000),
             seed=root.integer("seed", 1, 0, MAX_SEED),
-            arrivals=_arrivals(root),
+            arrivals=_parse_arrivals(root),
             workers=workers,
-            limits=_limits(root),
-            breaker=_breaker(root),
-            destination=_destination(root.table("destination", _keys(DestinationModel))),
-            failures=_failures(root.table("failures", _keys(FailureModel))),
-            outages=_outages(root),
-            terminations=_terminations(root, workers),
-            policies=_policies(root),
+            limits=_parse_limits(root),
+            breaker=_parse_breaker(root),
+            destination=_parse_destination(root.table("destination", _field_names(DestinationModel))),
+            failures=_parse_failures(root.table("failures", _field_names(FailureModel))),
+            outages=_parse_outages(root),
+            terminations=_parse_terminations(root, workers),
+            policies=_parse_policies(root),
             source=text,
         )
 
 
-def _keys(model: Any) -> list[str]:
+def _field_names(model: Any) -> list[str]:
     return [field.name for field in fields(model)]
 
 
-def _arrivals(root: TomlTable) -> tuple[Arrivals, ...]:
+def _parse_arrivals(root: TomlTable) -> tuple[Arrivals, ...]:
     groups = []
-    for table in root.tables("arrivals", _keys(Arrivals), MAX_ENTRIES):
+    for table in root.tables("arrivals", _field_names(Arrivals), MAX_ENTRIES):
         table.require("count", "1000")
         count = table.integer("count", 1000, 1, MAX_DELIVERIES)
         groups.append(Arrivals(count, table.duration("at", 0), table.duration("over", 0)))
@@ -201,7 +201,7 @@ def _arrivals(root: TomlTable) -> tuple[Arrivals, ...]:
     return tuple(groups)
 
 
-def _workers(table: TomlTable) -> Workers:
+def _parse_workers(table: TomlTable) -> Workers:
     return Workers(
         count=table.integer("count", 1, 1, MAX_WORKERS),
         slots=table.integer("slots", 100, 1, 10_000),
@@ -212,7 +212,7 @@ def _workers(table: TomlTable) -> Workers:
     )
 
 
-def _limits(root: TomlTable) -> Limit:
+def _parse_limits(root: TomlTable) -> Limit:
     table = root.table("limits", ("rate", "burst", "concurrency"))
     return table.build(
         Limit,
@@ -222,7 +222,7 @@ def _limits(root: TomlTable) -> Limit:
     )
 
 
-def _breaker(root: TomlTable) -> BreakerRules:
+def _parse_breaker(root: TomlTable) -> BreakerRules:
     table = root.table("breaker", ("enabled", "share", "volume", "window", "open_for", "open_at_most"))
     default = BreakerRules()
     return table.build(
@@ -236,7 +236,7 @@ def _breaker(root: TomlTable) -> BreakerRules:
     )
 
 
-def _destination(table: TomlTable) -> DestinationModel:
+def _parse_destination(table: TomlTable) -> DestinationModel:
     latency = table.duration("latency", SECOND // 10, 1, DAY)
     return DestinationModel(
         latency=latency,
@@ -247,13 +247,13 @@ def _destination(table: TomlTable) -> DestinationModel:
     )
 
 
-def _failures(table: TomlTable) -> FailureModel:
+def _parse_failures(table: TomlTable) -> FailureModel:
     per_attempt = {key: table.share(key) for key in ("transient", "throttled", "lost_ack", "slow_ack")}
     if _exceeds_one(*per_attempt.values()):
         largest = max(per_attempt, key=lambda key: per_attempt[key])
         table.fail(largest, "is too high", f"{', '.join(per_attempt)} must add up to at most 1")
     recovery = []
-    for entry in table.tables("recovery", _keys(RecoveryModel), MAX_ENTRIES):
+    for entry in table.tables("recovery", _field_names(RecoveryModel), MAX_ENTRIES):
         entry.require("share", "0.05")
         if "attempts" not in entry:
             entry.require("after", '"5m"')
@@ -262,17 +262,19 @@ def _failures(table: TomlTable) -> FailureModel:
     invalid = table.share("invalid")
     if _exceeds_one(invalid, *(group.share for group in recovery)):
         table.fail("recovery", "covers too many deliveries", "its shares and failures.invalid must add up to at most 1")
-    slow = table.duration("slow_ack_latency", 10 * SECOND, 1, DAY)
-    return FailureModel(invalid=invalid, slow_ack_latency=slow, recovery=tuple(recovery), **per_attempt)
+    slow_ack_latency = table.duration("slow_ack_latency", 10 * SECOND, 1, DAY)
+    return FailureModel(invalid=invalid, slow_ack_latency=slow_ack_latency, recovery=tuple(recovery), **per_attempt)
 
 
 def _exceeds_one(*shares: float) -> bool:
     return math.fsum(shares) > 1 + 1e-9
 
 
-def _outages(root: TomlTable) -> tuple[Outage, ...]:
+def _parse_outages(root: TomlTable) -> tuple[Outage, ...]:
     outages: list[Outage] = []
-    for table in sorted(root.tables("outages", _keys(Outage), MAX_ENTRIES), key=lambda one: one.duration("at", 0)):
+    for table in sorted(
+        root.tables("outages", _field_names(Outage), MAX_ENTRIES), key=lambda entry: entry.duration("at", 0)
+    ):
         table.require("duration", '"10m"')
         at = table.duration("at", 0)
         if outages and at < outages[-1].at + outages[-1].duration:
@@ -282,27 +284,32 @@ def _outages(root: TomlTable) -> tuple[Outage, ...]:
     return tuple(outages)
 
 
-def _terminations(root: TomlTable, workers: Workers) -> tuple[Termination, ...]:
+def _parse_terminations(root: TomlTable, workers: Workers) -> tuple[Termination, ...]:
     terminations = []
-    for table in root.tables("terminations", _keys(Termination), MAX_ENTRIES):
+    for table in root.tables("terminations", _field_names(Termination), MAX_ENTRIES):
         table.require("at", '"5m"')
         terminations.append(Termination(table.duration("at", 0), table.integer("workers", 1, 1, workers.count)))
     return tuple(terminations)
 
 
-def _policies(root: TomlTable) -> dict[str, Policy]:
-    named = root.table("policies", None)
-    if len(named.values) > MAX_POLICIES:
+def _parse_policies(root: TomlTable) -> dict[str, Policy]:
+    policies_table = root.table("policies", None)
+    if len(policies_table.values) > MAX_POLICIES:
         root.fail("policies", f"has more than {MAX_POLICIES} entries", "move some policies to a copy of the scenario")
-    for name, value in named.values.items():
+    for name, value in policies_table.values.items():
         if not isinstance(value, dict):
-            named.fail(name, "is not in a named policy", "put it below a heading such as [policies.patient]")
+            policies_table.fail(name, "is not in a named policy", "put it below a heading such as [policies.patient]")
         if not _POLICY_NAME.fullmatch(name):
-            named.fail(name, "is not a valid name", "use up to 24 ASCII letters, digits and hyphens, such as retry-5")
-    return {name: _policy(named.table(name, ["preset", *_keys(Policy)])) for name in named.values} or dict(PRESETS)
+            policies_table.fail(
+                name, "is not a valid name", "use up to 24 ASCII letters, digits and hyphens, such as retry-5"
+            )
+    return {
+        name: _parse_policy(policies_table.table(name, ["preset", *_field_names(Policy)]))
+        for name in policies_table.values
+    } or dict(PRESETS)
 
 
-def _policy(table: TomlTable) -> Policy:
+def _parse_policy(table: TomlTable) -> Policy:
     preset = PRESETS[table.choice("preset", "jobs", list(PRESETS))]
     # The explicit unit stops Policy from warning about integers that look like seconds.
     durations = {

@@ -14,11 +14,11 @@ from redrive.simulation.scenario import Scenario
 FLEET_TITLES: Final = {Scaling.WARM: "Warm fleet", Scaling.FROM_ZERO: "Scale from zero"}
 
 
-def _duration(us: int | None) -> str:
+def _format_duration(us: int | None) -> str:
     return "-" if us is None else span(us)
 
 
-def _throughput(result: SimulationResult) -> str:
+def _format_throughput(result: SimulationResult) -> str:
     return "-" if result.max_throughput is None else f"{rate_text(result.max_throughput)} ({result.bottleneck})"
 
 
@@ -26,8 +26,8 @@ _ROWS: Final[dict[str, Callable[[SimulationResult], int | str]]] = {
     "Delivered": lambda result: result.delivered,
     "Dead letters": lambda result: result.dead_letters,
     "Operator touches": lambda result: result.operator_touches,
-    "p50 time to success": lambda result: _duration(result.p50_us),
-    "p99 time to success": lambda result: _duration(result.p99_us),
+    "p50 time to success": lambda result: _format_duration(result.p50_us),
+    "p99 time to success": lambda result: _format_duration(result.p99_us),
     "Attempts": lambda result: result.attempts,
     "429 responses": lambda result: result.throttled,
     "Unknown outcomes": lambda result: result.unknown_outcomes,
@@ -37,7 +37,7 @@ _ROWS: Final[dict[str, Callable[[SimulationResult], int | str]]] = {
     "Cold starts": lambda result: result.cold_starts,
     "Drain time": lambda result: span(result.drain_us),
     "Minimum drain time": lambda result: span(result.minimum_drain_us),
-    "Maximum throughput": _throughput,
+    "Maximum throughput": _format_throughput,
 }
 
 

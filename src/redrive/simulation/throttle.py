@@ -45,7 +45,7 @@ class Throttle:
         self._retry_after_cap = retry_after_cap
         self._permits = limit.concurrency or FOREVER
         self._bucket = None if limit.rate is None else Bucket(limit.rate, limit.burst)
-        self._adapts = limit.empty
+        self._is_adaptive = limit.empty
         self._adapted_at = 0
         self._blocked_until = 0
         self._state = BreakerState()
@@ -93,7 +93,7 @@ class Throttle:
         elif blocks(outcome):
             self.throttled += 1
             tally.throttled += not outcome.retry_after_us
-            if outcome.retry_after_us or not (self._adapts and self._bucket):
+            if outcome.retry_after_us or not (self._is_adaptive and self._bucket):
                 wait = min(outcome.retry_after_us or UNSAID_US, self._retry_after_cap)
                 self._blocked_until = max(self._blocked_until, blocked_until(self._clock.now, wait, jitter))
         if not self._reports_left:
@@ -105,7 +105,7 @@ class Throttle:
         self._open_until = lease_end
         healthy, started = speaks(outcome), self._state.since
         if healthy is not None:
-            self._judge(
+            self._update_breaker(
                 BreakerWindow(0, 0), LatestAttempts(started, None) if healthy else LatestAttempts(None, started)
             )
 
@@ -114,7 +114,7 @@ class Throttle:
 
     def _report(self, tally: _Tally) -> None:
         now, since, rules = self._clock.now, self._window_since, self._rules
-        if self._adapts and (self._bucket or tally.throttled):
+        if self._is_adaptive and (self._bucket or tally.throttled):
             self._adapt(tally)
         self._reports_left -= 1
         is_recent = since is not None and since >= now - rules.window_us
@@ -125,18 +125,20 @@ class Throttle:
             self._window_succeeded += tally.succeeded
             self._window_failed += tally.failed
             if self._window_failed >= rules.share * rules.volume:  # fewer failures cannot open the breaker
-                self._judge(BreakerWindow(self._window_succeeded, self._window_failed, since), LatestAttempts())
+                self._update_breaker(
+                    BreakerWindow(self._window_succeeded, self._window_failed, since), LatestAttempts()
+                )
                 if tally.failed:
                     self._reports_left = ASKS  # the breaker may still open without further results
         tally.succeeded = tally.failed = tally.throttled = tally.longest = 0
         if self._reports_left:
             self._schedule_report()
 
-    def _judge(self, window: BreakerWindow, seen: LatestAttempts) -> None:
-        if move := judge_breaker(self._rules, self._clock.now, self._state, window, seen):
+    def _update_breaker(self, window: BreakerWindow, probe_results: LatestAttempts) -> None:
+        if transition := judge_breaker(self._rules, self._clock.now, self._state, window, probe_results):
             self.openings += self._state.breaker is Breaker.CLOSED
-            self._state = BreakerState(move.breaker, self._clock.now, move.opens)
-            self._open_until = move.until
+            self._state = BreakerState(transition.breaker, self._clock.now, transition.opens)
+            self._open_until = transition.until
             self._window_since = None
 
     def _adapt(self, tally: _Tally) -> None:

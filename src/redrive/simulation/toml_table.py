@@ -32,18 +32,18 @@ class TomlTable:
     def __contains__(self, key: str) -> bool:
         return key in self.values
 
-    def _name(self, key: str) -> str:
+    def _key_path(self, key: str) -> str:
         return f"{self._path}.{key[:80]}" if self._path else key[:80]
 
     def fail(self, key: str, problem: str, fix: str) -> NoReturn:
         """Raise the error for an invalid key or value."""
-        raise InvalidInput(f"{self._name(key)} {problem}", param=self._name(key), hint=fix) from None
+        raise InvalidInput(f"{self._key_path(key)} {problem}", param=self._key_path(key), hint=fix) from None
 
     def _read(self, key: str, default: Any, reader: Reader, fix: str) -> Any:
         try:
-            return reader(self.values[key], self._name(key)) if key in self else default
+            return reader(self.values[key], self._key_path(key)) if key in self else default
         except InvalidInput as exc:
-            raise InvalidInput(exc.message, param=self._name(key), hint=fix) from None
+            raise InvalidInput(exc.message, param=self._key_path(key), hint=fix) from None
 
     def require(self, key: str, example: str) -> None:
         """Check that a key is present."""
@@ -61,8 +61,8 @@ class TomlTable:
         """Return a nested table, which is empty if absent."""
         value = self.values.get(key, {})
         if not isinstance(value, dict):
-            self.fail(key, "must be a table", f"write [{self._name(key)}] on its own line, with its keys below")
-        return TomlTable(value, self._name(key), keys)
+            self.fail(key, "must be a table", f"write [{self._key_path(key)}] on its own line, with its keys below")
+        return TomlTable(value, self._key_path(key), keys)
 
     def tables(self, key: str, keys: Sequence[str], most: int) -> list[TomlTable]:
         """Return an array of tables, numbered from 1 in errors. A single table counts as an array of one."""
@@ -70,10 +70,10 @@ class TomlTable:
         if isinstance(value, dict):
             return [self.table(key, keys)]
         if not isinstance(value, list) or not all(isinstance(item, dict) for item in value):
-            self.fail(key, "must be a list of tables", f"write [[{self._name(key)}]] above the keys of each entry")
+            self.fail(key, "must be a list of tables", f"write [[{self._key_path(key)}]] above the keys of each entry")
         if len(value) > most:
             self.fail(key, f"has more than {most:,} entries", "merge or remove entries")
-        return [TomlTable(item, f"{self._name(key)}[{number}]", keys) for number, item in enumerate(value, 1)]
+        return [TomlTable(item, f"{self._key_path(key)}[{number}]", keys) for number, item in enumerate(value, 1)]
 
     def integer(self, key: str, default: T, least: int, most: int) -> int | T:
         """Return a whole number within inclusive bounds."""

@@ -53,7 +53,11 @@ class Workload:
     def __init__(self, scenario: Scenario) -> None:
         draw = random.Random(scenario.seed).random  # noqa: S311 - must be reproducible
         self.scenario = scenario
-        self.arrivals = sorted(one.at + int(draw() * one.over) for one in scenario.arrivals for _ in range(one.count))
+        self.arrivals = sorted(
+            arrival_group.at + int(draw() * arrival_group.over)
+            for arrival_group in scenario.arrivals
+            for _ in range(arrival_group.count)
+        )
         self.latencies = _latencies(scenario.destination)
         self.invalid: set[int] = set()
         self.recovering: dict[int, RecoveryModel] = {}
@@ -103,14 +107,14 @@ class SimulatedReceiver:
     def draw(self, delivery: int) -> RandomDraws:
         """Return the random values of a delivery's next attempt."""
         self._requests[delivery] = request = self._requests[delivery] + 1
-        shared = self._workload.draws
-        if (draws := shared.get((delivery, request))) is None:
+        draw_cache = self._workload.draws
+        if (draws := draw_cache.get((delivery, request))) is None:
             key = _KEY.pack(self._scenario.seed, delivery, request)
             quantile, outage, failure, jitter = _DRAWS.unpack_from(blake2s(key).digest())
             latency = self._workload.latencies[quantile * _QUANTILES >> 32]
             draws = RandomDraws(latency, outage * _SCALE, failure * _SCALE, jitter * _SCALE)
-            if len(shared) < _MAX_SHARED_DRAWS:
-                shared[delivery, request] = draws
+            if len(draw_cache) < _MAX_SHARED_DRAWS:
+                draw_cache[delivery, request] = draws
         return draws
 
     def confirm(self, delivery: int, now: int, draws: RandomDraws) -> bool | None:
@@ -156,8 +160,8 @@ class SimulatedReceiver:
         return _ERROR if draws.failure < failures.throttled + failures.transient else None
 
     def _outage(self, now: int, draws: RandomDraws) -> Outage | None:
-        if started := bisect_right(self._outage_starts, now):
-            outage = self._scenario.outages[started - 1]
+        if started_count := bisect_right(self._outage_starts, now):
+            outage = self._scenario.outages[started_count - 1]
             if now < outage.at + outage.duration and draws.outage < outage.share:
                 return outage
         return None

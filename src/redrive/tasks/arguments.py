@@ -40,9 +40,15 @@ class Arguments:
             del parameters[0]
         self.signature = signature.replace(parameters=parameters)
         """The signature that callers use, which excludes the context."""
-        self._parameters = {_VARIADIC.get(one.kind, one.name): one for one in parameters}
-        self._required = {one.name for one in parameters if one.default is one.empty and one.kind not in _VARIADIC}
-        self._positional = [(one.name, one.default) for one in parameters if one.kind in _POSITIONAL]
+        self._parameters = {_VARIADIC.get(parameter.kind, parameter.name): parameter for parameter in parameters}
+        self._required = {
+            parameter.name
+            for parameter in parameters
+            if parameter.default is parameter.empty and parameter.kind not in _VARIADIC
+        }
+        self._positional = [
+            (parameter.name, parameter.default) for parameter in parameters if parameter.kind in _POSITIONAL
+        ]
         with contextlib.suppress(NameError):  # forward references are resolved on first use
             self._codecs = self._build_codecs()
 
@@ -50,7 +56,7 @@ class Arguments:
         """Evaluate an annotation in the function's module. Raises ``NameError`` if it uses an undefined name."""
         if annotation is Parameter.empty:
             return Any
-        names = {one.__name__: one for one in getattr(self._function, "__type_params__", ())}
+        names = {type_param.__name__: type_param for type_param in getattr(self._function, "__type_params__", ())}
         if "Context" not in self._namespace:  # imported only for type checking
             names["Context"] = Context
         holder = SimpleNamespace(__annotations__={"value": annotation})
@@ -67,9 +73,9 @@ class Arguments:
         except TypeError as exc:
             raise TypeError(f"{self._function.__name__}(): {exc}") from None
         payload = {
-            member: self._codecs[member].dump(bound[one.name])
-            for member, one in self._parameters.items()
-            if one.name in bound
+            member: self._codecs[member].dump(bound[parameter.name])
+            for member, parameter in self._parameters.items()
+            if parameter.name in bound
         }
         extra = payload.pop(_KWARGS, {})
         if clashes := extra.keys() & self._parameters.keys():
@@ -127,7 +133,10 @@ class Arguments:
     def _build_codecs(self) -> dict[str, Codec]:
         from redrive.tasks.codec import Codec
 
-        return {member: Codec(one.name, self._stored_type(one)) for member, one in self._parameters.items()}
+        return {
+            member: Codec(parameter.name, self._stored_type(parameter))
+            for member, parameter in self._parameters.items()
+        }
 
     def _stored_type(self, parameter: Parameter) -> Any:
         annotation = self.resolve(parameter.annotation)
@@ -139,22 +148,22 @@ class Arguments:
 
     def _context_annotation(self, parameters: list[Parameter]) -> Any:
         """Return the first parameter's annotation if it receives the job's context, and otherwise None."""
-        found = None
-        for position, one in enumerate(parameters):
-            if position == 0 and one.name in ("self", "cls", "ctx") and one.annotation is one.empty:
+        context_annotation = None
+        for position, parameter in enumerate(parameters):
+            if position == 0 and parameter.name in ("self", "cls", "ctx") and parameter.annotation is parameter.empty:
                 raise ConfigError(
-                    f"a job cannot supply the parameter {one.name!r} of {self._function.__name__}()",
+                    f"a job cannot supply the parameter {parameter.name!r} of {self._function.__name__}()",
                     hint="a task cannot be a method; to receive the job's context, declare ctx: redrive.Context",
                 )
             with contextlib.suppress(NameError):
-                if (annotation := self.resolve(one.annotation)) in (Context, Context | None):
-                    if position > 0 or one.kind not in _POSITIONAL:
+                if (annotation := self.resolve(parameter.annotation)) in (Context, Context | None):
+                    if position > 0 or parameter.kind not in _POSITIONAL:
                         raise ConfigError(
-                            f"{one.name!r} must be the first positional parameter of {self._function.__name__}()",
+                            f"{parameter.name!r} must be the first positional parameter of {self._function.__name__}()",
                             hint="move the Context parameter, or call redrive.current_context() instead",
                         )
-                    found = annotation
-        return found
+                    context_annotation = annotation
+        return context_annotation
 
 
 def _signature(function: Callable[..., Any]) -> inspect.Signature:

@@ -19,8 +19,8 @@ except ImportError:
 
 _CONFIG: Final = ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
 _MAX_ERRORS: Final = 5
-_USE_AN_ID: Final = "pass the primary key and load the row in the task, because it can change before the job runs"
-_ANNOTATE: Final = (
+_USE_AN_ID_HINT: Final = "pass the primary key and load the row in the task, because it can change before the job runs"
+_ANNOTATE_HINT: Final = (
     "annotate the exact type, such as UUID or list[Decimal]; without an annotation, only JSON values are accepted"
 )
 
@@ -35,7 +35,7 @@ class Codec:
         self._name = name
         self._scalar = annotation if annotation in (int, str, bool, float) else None
         if _is_orm_class(annotation):
-            raise ConfigError(f"{name} is annotated with an ORM model", param=name, hint=_USE_AN_ID)
+            raise ConfigError(f"{name} is annotated with an ORM model", param=name, hint=_USE_AN_ID_HINT)
         try:
             # Pydantic rejects a config for a bare model or dataclass, but accepts it for a tuple that holds one.
             wrapped: Any = GenericAlias(tuple, (annotation,))
@@ -53,18 +53,20 @@ class Codec:
         """Validate a value and return its JSON form. Raises :class:`PayloadInvalid` unless :meth:`load` restores it."""
         for item in value if isinstance(value, list | tuple | set) else (value,):
             if _is_orm_class(type(item)):
-                raise self._invalid(f"{type(item).__name__} is an ORM model", _USE_AN_ID)
+                raise self._invalid_error(f"{type(item).__name__} is an ORM model", _USE_AN_ID_HINT)
         try:
-            (valid,) = self._validator.validate_python((value,))
+            (validated,) = self._validator.validate_python((value,))
         except ValidationError as exc:
-            raise self._mismatch(exc) from None
+            raise self._mismatch_error(exc) from None
         try:
-            (stored,) = json.loads(self._serializer.to_json((valid,), by_alias=False, round_trip=True, warnings=False))
+            (stored,) = json.loads(
+                self._serializer.to_json((validated,), by_alias=False, round_trip=True, warnings=False)
+            )
         except ValueError:
-            raise self._invalid(f"this {type(value).__name__} cannot be stored as JSON", _ANNOTATE) from None
-        if (path := _difference(valid, self.load(stored))) is not None:
-            raise self._invalid("the value or its type would change when stored as JSON", _ANNOTATE, path)
-        _sort_sets(valid, stored)
+            raise self._invalid_error(f"this {type(value).__name__} cannot be stored as JSON", _ANNOTATE_HINT) from None
+        if (path := _first_difference(validated, self.load(stored))) is not None:
+            raise self._invalid_error("the value or its type would change when stored as JSON", _ANNOTATE_HINT, path)
+        _sort_sets(validated, stored)
         return stored
 
     def load(self, stored: Any) -> Any:
@@ -75,16 +77,16 @@ class Codec:
             # Only in JSON mode do strict models accept a string for a UUID or a date.
             return self._validator.validate_json(to_json((stored,)), by_alias=False, by_name=True)[0]
         except ValidationError as exc:
-            raise self._mismatch(exc) from None
+            raise self._mismatch_error(exc) from None
 
-    def _invalid(self, problem: str, hint: str, path: tuple[object, ...] = ()) -> PayloadInvalid:
-        return PayloadInvalid(f"{self._field(path)}: {problem}", param=self._name, hint=hint)
+    def _invalid_error(self, problem: str, hint: str, path: tuple[object, ...] = ()) -> PayloadInvalid:
+        return PayloadInvalid(f"{self._format_path(path)}: {problem}", param=self._name, hint=hint)
 
-    def _mismatch(self, exc: ValidationError) -> PayloadInvalid:
-        problems = [f"{self._field(error['loc'][1:])}: {_explain(error)}" for error in exc.errors()[:_MAX_ERRORS]]
+    def _mismatch_error(self, exc: ValidationError) -> PayloadInvalid:
+        problems = [f"{self._format_path(error['loc'][1:])}: {_explain(error)}" for error in exc.errors()[:_MAX_ERRORS]]
         return PayloadInvalid("; ".join(problems), param=self._name)
 
-    def _field(self, path: tuple[object, ...]) -> str:
+    def _format_path(self, path: tuple[object, ...]) -> str:
         """Format a path such as ``order.lines.0.price``, masking dictionary keys that look like data."""
         parts = (str(part) if isinstance(part, int) or str(part).isidentifier() else "*" for part in path)
         return ".".join((self._name, *parts))
@@ -97,9 +99,9 @@ def _explain(error: Mapping[str, Any]) -> str:
     return str(error["msg"])
 
 
-def _is_orm_class(kind: object) -> bool:
+def _is_orm_class(cls: object) -> bool:
     """Recognize SQLAlchemy and Django models without importing either library."""
-    return hasattr(kind, "__mapper__") or hasattr(kind, "_default_manager")
+    return hasattr(cls, "__mapper__") or hasattr(cls, "_default_manager")
 
 
 def _members(value: Any) -> Mapping[Any, Any] | None:
@@ -115,7 +117,7 @@ def _members(value: Any) -> Mapping[Any, Any] | None:
     return None
 
 
-def _difference(sent: Any, restored: Any) -> tuple[object, ...] | None:
+def _first_difference(sent: Any, restored: Any) -> tuple[object, ...] | None:
     """Return the path of the first value that was not restored, such as a masked secret or a subclass, or None."""
     if sent == restored:
         return None
@@ -128,7 +130,7 @@ def _difference(sent: Any, restored: Any) -> tuple[object, ...] | None:
     if type(sent) is not type(restored) and not isinstance(sent, tuple | list | dict):
         return ()
     for name, member in before.items():
-        if (path := _difference(member, after[name])) is not None:
+        if (path := _first_difference(member, after[name])) is not None:
             return (name, *path)
     return None
 

@@ -110,6 +110,6 @@ class TaskJob(Job, Generic[R_co]):
 
 def task_job(job: Job, returns: ReturnValue) -> TaskJob[Any]:
     """Return a copy of ``job`` that can wait for its result."""
-    typed: TaskJob[Any] = TaskJob(*(getattr(job, name) for name in _FIELDS))
-    object.__setattr__(typed, "_returns", returns)  # not a field, so that dataclasses.asdict() stays serializable
-    return typed
+    typed_job: TaskJob[Any] = TaskJob(*(getattr(job, name) for name in _FIELDS))
+    object.__setattr__(typed_job, "_returns", returns)  # not a field, so that dataclasses.asdict() stays serializable
+    return typed_job

@@ -28,7 +28,7 @@ class EnqueueOptions(TypedDict, total=False):
     max_wait: float | timedelta | str | None
 
 
-_CELERY: Final = {
+_CELERY_ADVICE: Final = {
     "acks_late": "jobs are always acknowledged after they run",
     "autoretry_for": "exceptions are retried by default",
     "bind": "declare ctx: redrive.Context as the first parameter",
@@ -49,5 +49,5 @@ def check_options(method: str, given: Iterable[str], known: Collection[str]) -> 
     """Raise ``TypeError`` for an unknown option, naming its replacement or the valid options."""
     for name in given:
         if name not in known:
-            advice = _CELERY.get(name, f"the options are {', '.join(sorted(known))}")
+            advice = _CELERY_ADVICE.get(name, f"the options are {', '.join(sorted(known))}")
             raise TypeError(f"{method}() has no option {name!r}: {advice}")

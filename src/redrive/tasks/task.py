@@ -28,7 +28,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 _OPTIONS: Final = {"connection", *(field.name for field in dataclasses.fields(JobSpec))} - {"handler", "payload"}
-_CELERY: Final = {
+_CELERY_ADVICE: Final = {
     "AsyncResult": "use .job(delivery_id).result()",
     "delay": "use .enqueue(...)",
     "delay_on_commit": "use .using(connection=...).enqueue(...)",
@@ -120,7 +120,7 @@ class Task(Generic[P, R]):
     if not TYPE_CHECKING:  # type checkers would accept every attribute
 
         def __getattr__(self, name):
-            advice = f": {_CELERY[name]}" if name in _CELERY else ""
+            advice = f": {_CELERY_ADVICE[name]}" if name in _CELERY_ADVICE else ""
             raise AttributeError(f"a redrive task has no attribute {name!r}{advice}")
 
 

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 __all__ = ["ANYTHING", "Clock", "Sandbox", "SandboxReceiver", "UnexpectedDeadLetters"]
 
-_HOME = {"Clock": "clock", "SandboxReceiver": "inbox"}
+_MODULE_BY_NAME = {"Clock": "clock", "SandboxReceiver": "inbox"}
 
 
 def __getattr__(name: str) -> object:
@@ -23,4 +23,4 @@ def __getattr__(name: str) -> object:
         raise AttributeError(f"module 'redrive.testing' has no attribute {name!r}")
     from importlib import import_module
 
-    return getattr(import_module(f"redrive.testing.{_HOME.get(name, 'sandbox')}"), name)
+    return getattr(import_module(f"redrive.testing.{_MODULE_BY_NAME.get(name, 'sandbox')}"), name)

@@ -61,7 +61,7 @@ RULES: Final = (
     "fold",
     "overdue",
 )
-_LISTED: Final = 40
+_MAX_LISTED: Final = 40
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,12 +91,12 @@ class CheckerReport:
 
     def summary(self) -> dict[str, int]:
         """Return the totals, followed by the number of violations of each rule."""
-        broken = Counter(problem.rule for problem in self.problems)
-        return {**self.counts, **{rule: broken[rule] for rule in RULES}}
+        violations = Counter(problem.rule for problem in self.problems)
+        return {**self.counts, **{rule: violations[rule] for rule in RULES}}
 
     def __str__(self) -> str:
         lines = [f"{name} {count}" for name, count in self.summary().items()]
-        return "\n".join([", ".join(lines), *map(str, self.problems[:_LISTED])])
+        return "\n".join([", ".join(lines), *map(str, self.problems[:_MAX_LISTED])])
 
 
 def check(
@@ -121,66 +121,77 @@ def check(
         grace_s: Seconds by which a delivery may be overdue. Allow for one lease and one reaper interval.
     """
     ledger = read_ledger(ledger_at)
-    seen, steps = read_lines(requests), read_lines(effects if effects is not None else ())
-    produced = read_lines(producer_log)
-    strangers = attach_requests(ledger, seen) + attach_effects(ledger, steps)
-    acknowledged, tried = _producer(produced)
+    request_lines, steps = read_lines(requests), read_lines(effects if effects is not None else ())
+    producer_lines = read_lines(producer_log)
+    unknown_ids = attach_requests(ledger, request_lines) + attach_effects(ledger, steps)
+    acknowledged, submitted_ids = _parse_producer_log(producer_lines)
     now = max(ledger.now, time.time_ns() // 1000) if drained else ledger.now
     problems: list[CheckerProblem] = []
     counts: Counter[str] = Counter()
-    for name, body in acknowledged.items():
-        problems += [CheckerProblem("lost", name, message) for message in _lost(ledger, name)]
-        problems += [CheckerProblem("altered", name, message) for message in _handed_over(ledger, name, body)]
-    for name in sorted(set(strangers)):
-        problems.append(CheckerProblem("unexpected", name, "observed but not on the ledger"))
-    watched = {WEBHOOK} if effects is None else None
-    for name, case in ledger.cases.items():
-        event = case.facts["event_id"]
-        if name not in tried and (event is None or to_text("evt", event) not in tried):
-            problems.append(CheckerProblem("unexpected", name, "on the ledger but not submitted by any producer"))
-        if case.facts["disposition"] is None:
-            if name not in acknowledged:
-                problems.append(CheckerProblem("lost", name, "the delivery has no state"))
-            continue
-        rules = GuaranteeRules(case, ledger, oracle=watched is None or case.facts["handler"] in watched)
+    for delivery_id, body in acknowledged.items():
+        problems += [CheckerProblem("lost", delivery_id, message) for message in _check_lost(ledger, delivery_id)]
         problems += [
-            CheckerProblem(rule, name, message) for rule, message in rules.broken(now, drained, int(grace_s * 1e6))
+            CheckerProblem("altered", delivery_id, message) for message in _check_payload(ledger, delivery_id, body)
+        ]
+    for delivery_id in sorted(set(unknown_ids)):
+        problems.append(CheckerProblem("unexpected", delivery_id, "observed but not on the ledger"))
+    observed_handlers = {WEBHOOK} if effects is None else None
+    for delivery_id, case in ledger.cases.items():
+        event = case.facts["event_id"]
+        if delivery_id not in submitted_ids and (event is None or to_text("evt", event) not in submitted_ids):
+            problems.append(
+                CheckerProblem("unexpected", delivery_id, "on the ledger but not submitted by any producer")
+            )
+        if case.facts["disposition"] is None:
+            if delivery_id not in acknowledged:
+                problems.append(CheckerProblem("lost", delivery_id, "the delivery has no state"))
+            continue
+        rules = GuaranteeRules(
+            case, ledger, oracle=observed_handlers is None or case.facts["handler"] in observed_handlers
+        )
+        problems += [
+            CheckerProblem(rule, delivery_id, message)
+            for rule, message in rules.broken(now, drained, int(grace_s * 1e6))
         ]
         counts.update(rules.counts())
     order = {rule: number for number, rule in enumerate(RULES)}
     problems.sort(key=lambda problem: (order[problem.rule], problem.delivery))
-    head = {
+    totals = {
         "acknowledged": len(acknowledged),
-        "unacknowledged": len({name for name in ledger.cases if name not in acknowledged}),
+        "unacknowledged": len({delivery_id for delivery_id in ledger.cases if delivery_id not in acknowledged}),
         "deliveries": len(ledger.cases),
-        "requests": len(seen),
+        "requests": len(request_lines),
         "handler_calls": sum(step["step"] == "start" for step in steps),
     }
     names = ("attempts", *WORDS, "held", "unknown", "late", "recovered", "duplicates_explained")
-    return CheckerReport({**head, **{name: counts[name] for name in names}}, tuple(problems))
+    return CheckerReport({**totals, **{name: counts[name] for name in names}}, tuple(problems))
 
 
-def _producer(lines: list[Mapping[str, Any]]) -> tuple[dict[str, str | None], set[str]]:
+def _parse_producer_log(lines: list[Mapping[str, Any]]) -> tuple[dict[str, str | None], set[str]]:
     acknowledged: dict[str, str | None] = {}
-    tried: set[str] = set()
+    submitted_ids: set[str] = set()
     for line in lines:
-        tried.update(line["deliveries"])
+        submitted_ids.update(line["deliveries"])
         if line.get("event") is not None:
-            tried.add(line["event"])
+            submitted_ids.add(line["event"])
         if line["kind"] == "acknowledged":
             acknowledged.update(dict.fromkeys(line["deliveries"], line.get("body_sha256")))
-    return acknowledged, tried
+    return acknowledged, submitted_ids
 
 
-def _lost(ledger: LedgerSnapshot, name: str) -> Iterator[str]:
-    case = ledger.cases.get(name)
-    if case is None or name not in ledger.identities:
+def _check_lost(ledger: LedgerSnapshot, delivery_id: str) -> Iterator[str]:
+    case = ledger.cases.get(delivery_id)
+    if case is None or delivery_id not in ledger.identities:
         yield "acknowledged but not on the ledger"
     elif case.facts["disposition"] not in range(len(WORDS)):
         yield "acknowledged but has no valid state"
 
 
-def _handed_over(ledger: LedgerSnapshot, name: str, body: str | None) -> Iterator[str]:
-    case = ledger.cases.get(name)
-    if case is not None and body is not None and hashlib.sha256(case.facts["payload"]).hexdigest() != body:
+def _check_payload(ledger: LedgerSnapshot, delivery_id: str, body_sha256: str | None) -> Iterator[str]:
+    case = ledger.cases.get(delivery_id)
+    if (
+        case is not None
+        and body_sha256 is not None
+        and hashlib.sha256(case.facts["payload"]).hexdigest() != body_sha256
+    ):
         yield "the stored payload differs from the submitted payload"

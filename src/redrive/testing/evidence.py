@@ -38,16 +38,16 @@ class _JsonLines:
     """Appends JSON lines to a file; each is on disk when the call returns. Safe in several processes at once."""
 
     def __init__(self, path: Path | str) -> None:
-        self._handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
+        self._fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
 
     def _write(self, line: Mapping[str, Any]) -> None:
         stamped = {"at_us": time.time_ns() // 1000, **line}
-        os.write(self._handle, json.dumps(stamped, separators=(",", ":")).encode() + b"\n")
-        os.fsync(self._handle)
+        os.write(self._fd, json.dumps(stamped, separators=(",", ":")).encode() + b"\n")
+        os.fsync(self._fd)
 
     def close(self) -> None:
         """Close the file."""
-        os.close(self._handle)
+        os.close(self._fd)
 
 
 class ProducerLog(_JsonLines):
@@ -152,7 +152,7 @@ def read_ledger(place: Path | str) -> LedgerSnapshot:
 
     Raises the driver's exception, such as :class:`sqlite3.Error`, if the ledger does not exist.
     """
-    with _postgres(str(place)) if is_postgres(str(place)) else _sqlite(place) as rows:
+    with _open_postgres(str(place)) if is_postgres(str(place)) else _open_sqlite(place) as rows:
         by_seq = {row["seq"]: DeliveryEvidence(row) for row in rows("deliveries")}
         for table in ("attempts", "generations", "dead_letters", "transitions"):
             for row in rows(table):
@@ -172,7 +172,7 @@ Rows = Callable[[str], Sequence[LedgerRow]]
 
 
 @contextmanager
-def _sqlite(path: Path | str) -> Iterator[Rows]:
+def _open_sqlite(path: Path | str) -> Iterator[Rows]:
     with closing(sqlite3.connect(f"file:{quote(str(path))}?mode=ro", uri=True, isolation_level=None)) as conn:
         conn.row_factory = sqlite3.Row
         conn.execute("BEGIN")
@@ -180,7 +180,7 @@ def _sqlite(path: Path | str) -> Iterator[Rows]:
 
 
 @contextmanager
-def _postgres(url: str) -> Iterator[Rows]:
+def _open_postgres(url: str) -> Iterator[Rows]:
     import psycopg
     from psycopg.rows import dict_row
 
@@ -196,43 +196,47 @@ def _postgres(url: str) -> Iterator[Rows]:
 
 def attach_requests(ledger: LedgerSnapshot, requests: Iterable[Mapping[str, Any]]) -> list[str]:
     """Attach each request to its delivery. Return the delivery IDs missing from the ledger."""
-    strangers = []
-    known: dict[str, dict[str, int]] = {}
-    for seen in requests:
-        name = seen["delivery"]
-        case = ledger.cases.get(name)
+    unknown_ids = []
+    fences_by_delivery: dict[str, dict[str, int]] = {}
+    for request in requests:
+        delivery_id = request["delivery"]
+        case = ledger.cases.get(delivery_id)
         if case is None:
-            strangers.append(name)
+            unknown_ids.append(delivery_id)
             continue
-        if name not in known:
-            raw = from_text("dlv", name)
-            known[name] = {to_text("att", attempt_id(raw, f)): f for f in range(1, case.newest + 1)}
-        answer = seen["answer"]
-        success = isinstance(answer, int) and 200 <= answer < 300
+        if delivery_id not in fences_by_delivery:
+            raw_id = from_text("dlv", delivery_id)
+            fences_by_delivery[delivery_id] = {
+                to_text("att", attempt_id(raw_id, fence)): fence for fence in range(1, case.newest + 1)
+            }
+        response = request["answer"]
+        success = isinstance(response, int) and 200 <= response < 300
         case.sightings.append(
             ObservedAttempt(
-                seen["at_us"],
-                seen["attempt"],
-                known[name].get(seen["attempt_id"], 0),
+                request["at_us"],
+                request["attempt"],
+                fences_by_delivery[delivery_id].get(request["attempt_id"], 0),
                 True,
                 success,
-                bool(seen["effect"]),
-                seen["body_sha256"],
-                seen["signature"],
+                bool(request["effect"]),
+                request["body_sha256"],
+                request["signature"],
             )
         )
-    return strangers
+    return unknown_ids
 
 
 def attach_effects(ledger: LedgerSnapshot, effects: Iterable[Mapping[str, Any]]) -> list[str]:
     """Attach each handler step to its delivery. Return the delivery IDs missing from the ledger."""
-    strangers = []
+    unknown_ids = []
     for step in effects:
         case = ledger.cases.get(step["delivery"])
         if case is None:
-            strangers.append(step["delivery"])
+            unknown_ids.append(step["delivery"])
             continue
-        done = step["step"] == "effect"
+        is_effect = step["step"] == "effect"
         fence = step["fence"] if step["fence"] <= case.newest else 0
-        case.sightings.append(ObservedAttempt(step["at_us"], step["attempt"], fence, not done, done, done))
-    return strangers
+        case.sightings.append(
+            ObservedAttempt(step["at_us"], step["attempt"], fence, not is_effect, is_effect, is_effect)
+        )
+    return unknown_ids

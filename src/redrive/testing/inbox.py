@@ -43,9 +43,9 @@ class SandboxReceiver:
         """The secret used to verify signatures; see :attr:`SandboxRequest.signed`."""
         self.requests: list[SandboxRequest] = []
         """The requests received, oldest first."""
-        self._answers: deque[tuple[int, Mapping[str, str], bytes]] = deque()
+        self._responses: deque[tuple[int, Mapping[str, str], bytes]] = deque()
         self._lock = threading.Lock()
-        self._server = ThreadingHTTPServer(("127.0.0.1", 0), _handler(self))
+        self._server = ThreadingHTTPServer(("127.0.0.1", 0), _handler_class(self))
         self._server.daemon_threads = True
         threading.Thread(target=self._server.serve_forever, args=(0.05,), daemon=True, name="inbox").start()
 
@@ -70,14 +70,14 @@ class SandboxReceiver:
             body: The response body. Empty by default.
             times: The number of requests that get this response. Defaults to 1.
         """
-        self._answers.extend([(status, headers or {}, body)] * times)
+        self._responses.extend([(status, headers or {}, body)] * times)
 
     def close(self) -> None:
         """Stop listening."""
         self._server.shutdown()
         self._server.server_close()
 
-    def _take(self, headers: Mapping[str, str], body: bytes) -> tuple[int, Mapping[str, str], bytes]:
+    def _record_request(self, headers: Mapping[str, str], body: bytes) -> tuple[int, Mapping[str, str], bytes]:
         try:
             verify(self.secret, headers, body, now=float(headers.get("webhook-timestamp", "nan")))
             signed = True
@@ -85,24 +85,24 @@ class SandboxReceiver:
             signed = False
         with self._lock:
             self.requests.append(SandboxRequest(headers, body, signed))
-            return self._answers.popleft() if self._answers else _OK
+            return self._responses.popleft() if self._responses else _OK
 
 
-def _handler(inbox: SandboxReceiver) -> type[BaseHTTPRequestHandler]:
+def _handler_class(inbox: SandboxReceiver) -> type[BaseHTTPRequestHandler]:
     class RequestHandler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
         def do_POST(self) -> None:
             headers = {name.lower(): value for name, value in self.headers.items()}
             body = self.rfile.read(int(headers.get("content-length", "0")))
-            status, extra, answer = inbox._take(headers, body)
+            status, response_headers, response_body = inbox._record_request(headers, body)
             self.send_response(status)
-            for name, value in extra.items():
+            for name, value in response_headers.items():
                 self.send_header(name, value)
             if status != 204:
-                self.send_header("Content-Length", str(len(answer)))
+                self.send_header("Content-Length", str(len(response_body)))
             self.end_headers()
-            self.wfile.write(answer)
+            self.wfile.write(response_body)
 
         def log_message(self, *args: object) -> None:
             """Keep access logs out of the test output."""

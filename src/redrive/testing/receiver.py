@@ -95,8 +95,8 @@ class RequestLog:
             while self._waiting:
                 batch, self._waiting = self._waiting, []
                 await asyncio.to_thread(self._sync, b"".join(line for line, _ in batch))
-                for _, done in batch:
-                    done()
+                for _, on_written in batch:
+                    on_written()
         except OSError as exc:
             # Never respond to a request that could not be logged.
             print(f"receiver: the log cannot be written: {exc}", file=sys.stderr, flush=True)
@@ -133,11 +133,11 @@ class ReceiverState:
         """Log a request, then call ``reply`` with its response."""
         delivery = headers.get("webhook-id", "")
         self._counts[path, delivery] += 1
-        n = self._counts[path, delivery]
-        answer = self._plan.answer(path, delivery, n)
-        status = answer.get("status")
-        kind: Any = status or ("hang" if "hang_s" in answer else "rst" if "rst" in answer else "close")
-        seen = RecordedRequest(
+        request_number = self._counts[path, delivery]
+        response = self._plan.answer(path, delivery, request_number)
+        status = response.get("status")
+        kind: Any = status or ("hang" if "hang_s" in response else "rst" if "rst" in response else "close")
+        log_entry = RecordedRequest(
             at_us=at_us,
             path=path,
             delivery=delivery,
@@ -147,15 +147,15 @@ class ReceiverState:
             attempt_id=headers.get("redrive-attempt-id", ""),
             body_sha256=hashlib.sha256(body).hexdigest(),
             bytes=len(body),
-            signature=self._signature(headers, body),
+            signature=self._check_signature(headers, body),
             answer=kind,
-            effect=bool(answer.get("effect", status is not None and status < 300)),
-            n=n,
+            effect=bool(response.get("effect", status is not None and status < 300)),
+            n=request_number,
         )
-        line = json.dumps(seen, separators=(",", ":")).encode() + b"\n"
-        self._log.append(line, lambda: reply(answer))
+        line = json.dumps(log_entry, separators=(",", ":")).encode() + b"\n"
+        self._log.append(line, lambda: reply(response))
 
-    def _signature(self, headers: Mapping[str, str], body: bytes) -> Literal["ok", "missing", "bad", "unchecked"]:
+    def _check_signature(self, headers: Mapping[str, str], body: bytes) -> Literal["ok", "missing", "bad", "unchecked"]:
         if "webhook-signature" not in headers:
             return "missing"
         if not self._secrets:
@@ -194,8 +194,8 @@ class Receiver:
         port: int = 0,
     ) -> None:
         ResponseScript(script or {})
-        self._own = tempfile.TemporaryDirectory(prefix="redrive-receiver-") if folder is None else None
-        self.folder = Path(self._own.name if folder is None and self._own is not None else folder or ".")
+        self._temp_dir = tempfile.TemporaryDirectory(prefix="redrive-receiver-") if folder is None else None
+        self.folder = Path(self._temp_dir.name if folder is None and self._temp_dir is not None else folder or ".")
         self.folder.mkdir(parents=True, exist_ok=True)
         self.log = self.folder / "receiver.jsonl"
         self.host = host
@@ -263,8 +263,8 @@ class Receiver:
 
     def __exit__(self, *exc: object) -> None:
         self.stop()
-        if self._own is not None:
-            self._own.cleanup()
+        if self._temp_dir is not None:
+            self._temp_dir.cleanup()
 
 
 async def serve(
@@ -278,13 +278,13 @@ async def serve(
     until_eof: IO[bytes] | None = None,
 ) -> None:
     """Listen until SIGTERM or SIGINT, or until ``until_eof`` ends."""
-    counts = Counter((seen["path"], seen["delivery"]) for seen in read_log(log_path))
-    log = RequestLog(_repaired(log_path))
+    counts = Counter((log_entry["path"], log_entry["delivery"]) for log_entry in read_log(log_path))
+    log = RequestLog(_truncate_partial_line(log_path))
     oracle = ReceiverState(plan, log, counts, secrets)
     loop = asyncio.get_running_loop()
     stop = asyncio.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, stop.set)
+    for signum in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(signum, stop.set)
     if until_eof is not None:
         loop.add_reader(until_eof, lambda: None if os.read(until_eof.fileno(), 4096) else stop.set())
     server = await loop.create_server(lambda: ReceiverConnection(oracle.receive), host, port, backlog=1024)
@@ -296,11 +296,11 @@ async def serve(
     await log.close()
 
 
-def _repaired(path: Path) -> Path:
+def _truncate_partial_line(path: Path) -> Path:
     """Truncate an incomplete last line, which would corrupt the next one."""
     if path.exists():
-        whole = path.read_bytes().rfind(b"\n") + 1
-        os.truncate(path, whole)
+        complete_bytes = path.read_bytes().rfind(b"\n") + 1
+        os.truncate(path, complete_bytes)
     return path
 
 

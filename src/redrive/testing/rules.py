@@ -14,7 +14,14 @@ from redrive.testing.evidence import DeliveryEvidence, LedgerRow, LedgerSnapshot
 WORDS: Final = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
 """State names, indexed by their stored number."""
 
-_ENDS: Final = {"late_delivered": 2, "late_no_op": 3, "expired": 4, "withdrawn": 4, "imported": 4, "cancelled": 5}
+_FINAL_STATES: Final = {
+    "late_delivered": 2,
+    "late_no_op": 3,
+    "expired": 4,
+    "withdrawn": 4,
+    "imported": 4,
+    "cancelled": 5,
+}
 _SUCCESS: Final = {"delivered": 2, "no_op": 3}
 _DEAD: Final = 4
 _LATE, _CONFIRMED, _TOLD_TO_WAIT, _SNOOZED = 1, 8, 64, 128
@@ -25,7 +32,7 @@ _JITTER: Final = {"full": Fraction(0), "equal": Fraction(1, 2), "none": Fraction
 Found = Iterator[tuple[str, str]]
 
 
-def _waits(attempts: list[LedgerRow]) -> int:
+def _count_postponed(attempts: list[LedgerRow]) -> int:
     """Count the attempts that the receiver asked to postpone, which do not use up the budget."""
     return sum(bool(attempt["flags"] & _TOLD_TO_WAIT) for attempt in attempts)
 
@@ -79,12 +86,14 @@ class GuaranteeRules:
         counts["late"] = sum(bool(attempt["flags"] & _LATE) for attempt in self.case.attempts)
         counts["recovered"] = int(bool(unknown) and self.facts["disposition"] in (2, 3))
         for generation in self.grants:
-            counts["duplicates_explained"] += max(0, min(self._successes(generation), self._allowed(generation)) - 1)
+            counts["duplicates_explained"] += max(
+                0, min(self._count_successes(generation), self._max_successes(generation)) - 1
+            )
         return counts
 
     # Observed attempts compared with reservations.
 
-    def _started(self, fence: int) -> tuple[int, int, int] | None:
+    def _start_of(self, fence: int) -> tuple[int, int, int] | None:
         """Return the start time, replay number and attempt number recorded for a fencing token, or None."""
         for attempt in self.case.attempts:
             if attempt["fence"] == fence:
@@ -94,31 +103,31 @@ class GuaranteeRules:
         return None
 
     def write_ahead(self) -> Iterator[str]:
-        again: Counter[tuple[int, bool]] = Counter()
+        sighting_counts: Counter[tuple[int, bool]] = Counter()
         for sighting in self.seen:
-            start = self._started(sighting.fence)
+            start = self._start_of(sighting.fence)
             if start is None:
                 yield f"attempt {sighting.attempt} was seen but has no reservation that counts as an attempt"
             elif start[0] > sighting.at_us:
                 yield f"attempt {sighting.attempt} was seen {start[0] - sighting.at_us} us before its reservation"
-            again[sighting.fence, sighting.began] += 1
-        for (fence, _), times in again.items():
-            if times > 1 and self._started(fence) is not None:
+            sighting_counts[sighting.fence, sighting.began] += 1
+        for (fence, _), times in sighting_counts.items():
+            if times > 1 and self._start_of(fence) is not None:
                 yield f"fence {fence} was seen {times} times"
 
     def over_budget(self) -> Iterator[str]:
-        for generation, (most, deadline, _, _) in self.grants.items():
+        for generation, (max_attempts, deadline, _, _) in self.grants.items():
             attempts = self.case.of(generation)
             starts = [attempt["started_at"] for attempt in attempts]
             if generation == self.latest and self.facts["leased_by"] is not None:
                 starts.append(self.facts["started_at"])
-            if len(starts) - _waits(attempts) > most:
-                yield f"{len(starts) - _waits(attempts)} attempts in generation {generation}, {most} granted"
+            if len(starts) - _count_postponed(attempts) > max_attempts:
+                yield f"{len(starts) - _count_postponed(attempts)} attempts in generation {generation}, {max_attempts} granted"
             if any(start >= deadline for start in starts):
                 yield f"an attempt of generation {generation} started at or after the deadline"
         policy = self.ledger.policies.get(self.facts["policy_version"], {})
-        born = max(self.facts["first_due_at"], self.facts["first_queued_at"])
-        grant = (policy.get("max_attempts"), born + policy.get("max_age", 0))
+        age_start = max(self.facts["first_due_at"], self.facts["first_queued_at"])
+        grant = (policy.get("max_attempts"), age_start + policy.get("max_age", 0))
         for transition in self.case.transitions:
             if transition["kind"] == "replaces":
                 grant = (min(policy.get("max_attempts", 0), self.facts["max_attempts"]), transition["amount"])
@@ -129,10 +138,10 @@ class GuaranteeRules:
         for generation in {attempt["generation"] for attempt in self.case.attempts}:
             attempts = self.case.of(generation)
             numbers = [attempt["number"] for attempt in attempts]
-            if numbers != [1 + before - _waits(attempts[:before]) for before in range(len(attempts))]:
+            if numbers != [1 + before - _count_postponed(attempts[:before]) for before in range(len(attempts))]:
                 yield f"attempts of generation {generation} are numbered {numbers}"
         for sighting in self.seen:
-            start = self._started(sighting.fence)
+            start = self._start_of(sighting.fence)
             if start is not None and sighting.attempt != f"{start[1]}.{start[2]}":
                 yield f"seen as attempt {sighting.attempt} but recorded as {start[1]}.{start[2]}"
 
@@ -156,17 +165,17 @@ class GuaranteeRules:
 
     # Internal consistency of the history.
 
-    def _end(self, generation: int) -> int | None:
+    def _final_state(self, generation: int) -> int | None:
         """Compute a generation's terminal state from its history. Return None if it is still active."""
         for transition in self.case.transitions:
-            if transition["generation"] == generation and transition["kind"] in _ENDS:
-                return _ENDS[transition["kind"]]
+            if transition["generation"] == generation and transition["kind"] in _FINAL_STATES:
+                return _FINAL_STATES[transition["kind"]]
         attempts = self.case.of(generation)
         if attempts and (attempts[-1]["outcome"] in _SUCCESS or attempts[-1]["next_at"] is None):
             return _SUCCESS.get(attempts[-1]["outcome"], _DEAD)
-        aged = any(row["generation"] == generation and row["cause"] == "age_exhausted" for row in self.case.dead)
+        is_expired = any(row["generation"] == generation and row["cause"] == "age_exhausted" for row in self.case.dead)
         # A deferral that would exceed the maximum age leaves no attempt row and no transition row.
-        return _DEAD if aged and self.facts["deferrals"] else None
+        return _DEAD if is_expired and self.facts["deferrals"] else None
 
     def terminal(self) -> Iterator[str]:
         for generation in self.grants:
@@ -174,58 +183,69 @@ class GuaranteeRules:
             for attempt in attempts[:-1]:
                 if attempt["next_at"] is None:
                     yield f"attempt {attempt['number']} of generation {generation} was the last, but others followed"
-            if generation < self.latest and self._end(generation) != _DEAD:
+            if generation < self.latest and self._final_state(generation) != _DEAD:
                 yield f"generation {generation} is not dead, but another one was opened"
-            ends = [t["fence"] for t in self.case.transitions if t["generation"] == generation and t["kind"] in _ENDS]
-            if len(ends) > 1 or any(attempt["fence"] > end for attempt in attempts for end in ends):
+            end_fences = [
+                transition["fence"]
+                for transition in self.case.transitions
+                if transition["generation"] == generation and transition["kind"] in _FINAL_STATES
+            ]
+            if len(end_fences) > 1 or any(
+                attempt["fence"] > end_fence for attempt in attempts for end_fence in end_fences
+            ):
                 yield f"something followed the end of generation {generation}"
 
     def early(self) -> Iterator[str]:
         starts = [(row["fence"], row["generation"], row["started_at"], row["next_at"]) for row in self.by_fence]
         if self.facts["leased_by"] is not None:
             starts.append((self.facts["fence"], self.facts["generation"], self.facts["started_at"], None))
-        before: tuple[int, int | None] | None = None
+        previous: tuple[int, int | None] | None = None
         for fence, generation, start, next_at in starts:
-            same = before is not None and before[0] == generation
-            due = [before[1] or 0 if before is not None and same else self.grants[generation][3]]
-            moved = self._rescheduled(generation, fence)
-            since = -1 if moved is None else moved["fence"]
-            if moved is not None and not any(since < row["fence"] < fence for row in self.by_fence):
-                due = [moved["amount"]]
-            due += [
+            same_generation = previous is not None and previous[0] == generation
+            due_times = [previous[1] or 0 if previous is not None and same_generation else self.grants[generation][3]]
+            reschedule = self._last_reschedule(generation, fence)
+            since = -1 if reschedule is None else reschedule["fence"]
+            if reschedule is not None and not any(since < row["fence"] < fence for row in self.by_fence):
+                due_times = [reschedule["amount"]]
+            due_times += [
                 transition["at"] + _DEFERRAL_US
                 for transition in self.case.transitions
                 if transition["kind"] in ("deferred", "interrupted") and since < transition["fence"] < fence
             ]
-            if start < max(due):
-                yield f"the attempt with fence {fence} started {max(due) - start} us before it was due"
-            before = generation, next_at
+            if start < max(due_times):
+                yield f"the attempt with fence {fence} started {max(due_times) - start} us before it was due"
+            previous = generation, next_at
         for attempt in self.case.attempts:
             if attempt["next_at"] is not None:
-                yield from self._delay(attempt)
+                yield from self._check_delay(attempt)
 
-    def _rescheduled(self, generation: int, before_fence: int) -> LedgerRow | None:
-        moves = (row for row in reversed(self.case.transitions) if row["kind"] == "rescheduled")
-        return next((row for row in moves if row["generation"] == generation and row["fence"] < before_fence), None)
+    def _last_reschedule(self, generation: int, before_fence: int) -> LedgerRow | None:
+        reschedules = (row for row in reversed(self.case.transitions) if row["kind"] == "rescheduled")
+        return next(
+            (row for row in reschedules if row["generation"] == generation and row["fence"] < before_fence), None
+        )
 
-    def _delay(self, attempt: LedgerRow) -> Iterator[str]:
+    def _check_delay(self, attempt: LedgerRow) -> Iterator[str]:
         policy = self.ledger.policies[self.grants[attempt["generation"]][2]]
-        grown = policy["base"] * Fraction(round(policy["factor"] * 1000), 1000) ** (attempt["number"] - 1)
-        ceiling = int(min(grown, policy["cap"]))
-        least, most = max(int(ceiling * _JITTER[policy["jitter"]]), policy["floor"]), max(ceiling, policy["floor"])
+        backoff = policy["base"] * Fraction(round(policy["factor"] * 1000), 1000) ** (attempt["number"] - 1)
+        capped_backoff = int(min(backoff, policy["cap"]))
+        min_delay, max_delay = (
+            max(int(capped_backoff * _JITTER[policy["jitter"]]), policy["floor"]),
+            max(capped_backoff, policy["floor"]),
+        )
         if attempt["flags"] & _SNOOZED:
-            least = most = max(attempt["retry_after"], _DEFERRAL_US)
+            min_delay = max_delay = max(attempt["retry_after"], _DEFERRAL_US)
         elif attempt["retry_after"] is not None:
-            asked = min(attempt["retry_after"], policy["retry_after_cap"])
-            spread = 0 if policy["jitter"] == "none" else ceiling
-            least, most = max(least, asked), max(most, asked + spread)
+            retry_after = min(attempt["retry_after"], policy["retry_after_cap"])
+            spread = 0 if policy["jitter"] == "none" else capped_backoff
+            min_delay, max_delay = max(min_delay, retry_after), max(max_delay, retry_after + spread)
         delay = attempt["next_at"] - attempt["ended_at"]
-        if not least <= delay <= most:
-            yield f"attempt {attempt['number']} is followed by a wait of {delay} us, not {least} to {most}"
+        if not min_delay <= delay <= max_delay:
+            yield f"attempt {attempt['number']} is followed by a wait of {delay} us, not {min_delay} to {max_delay}"
 
     # Recorded outcomes compared with observed outcomes.
 
-    def _hits(self, fence: int) -> list[ObservedAttempt]:
+    def _successful_sightings(self, fence: int) -> list[ObservedAttempt]:
         return [sighting for sighting in self.seen if sighting.fence == fence and sighting.success]
 
     def untrue(self) -> Iterator[str]:
@@ -237,39 +257,45 @@ class GuaranteeRules:
             if attempt["flags"] & _CONFIRMED:
                 if not any(sighting.effect for sighting in self.seen):
                     yield f"attempt {attempt['number']} is recorded as confirmed, but no effect was observed"
-            elif not self._hits(attempt["fence"]):
+            elif not self._successful_sightings(attempt["fence"]):
                 yield f"attempt {attempt['number']} is recorded as delivered, but no success was observed"
         for transition in self.case.transitions:
-            if transition["kind"] == "late_delivered" and not self._hits(transition["fence"]):
+            if transition["kind"] == "late_delivered" and not self._successful_sightings(transition["fence"]):
                 yield f"fence {transition['fence']} was delivered late, but no success was observed"
-        plain = self.ledger.destinations.get(self.facts["destination"], {})
-        if plain.get("overrides") or plain.get("acknowledge", "2xx") != "2xx":
+        settings = self.ledger.destinations.get(self.facts["destination"], {})
+        if settings.get("overrides") or settings.get("acknowledge", "2xx") != "2xx":
             return
         for attempt in self.case.attempts:
-            failed = attempt["outcome"] in ("retryable", "permanent") and self._end(attempt["generation"]) == _DEAD
-            if failed and self._hits(attempt["fence"]) and not self._allowed(attempt["generation"]) > 1:
+            failed = (
+                attempt["outcome"] in ("retryable", "permanent") and self._final_state(attempt["generation"]) == _DEAD
+            )
+            if (
+                failed
+                and self._successful_sightings(attempt["fence"])
+                and not self._max_successes(attempt["generation"]) > 1
+            ):
                 yield f"attempt {attempt['number']} succeeded but is recorded as {attempt['outcome']}"
 
-    def _successes(self, generation: int) -> int:
-        return sum(s.success for s in self.seen if s.attempt.partition(".")[0] == str(generation))
+    def _count_successes(self, generation: int) -> int:
+        return sum(sighting.success for sighting in self.seen if sighting.attempt.partition(".")[0] == str(generation))
 
-    def _allowed(self, generation: int) -> int:
+    def _max_successes(self, generation: int) -> int:
         """Return the maximum number of successes: 1 plus the attempts recorded as unknown or late."""
-        doubtful = {
+        ambiguous_fences = {
             attempt["fence"]
             for attempt in self.case.of(generation)
             if attempt["outcome"] == "unknown" or attempt["flags"] & _LATE
         }
-        doubtful |= {
+        ambiguous_fences |= {
             transition["fence"]
             for transition in self.case.transitions
             if transition["generation"] == generation and transition["kind"].startswith(("late_", "evidence_"))
         }
-        return 1 + len(doubtful)
+        return 1 + len(ambiguous_fences)
 
     def unexplained(self) -> Iterator[str]:
         for generation in self.grants:
-            successes, allowed = self._successes(generation), self._allowed(generation)
+            successes, allowed = self._count_successes(generation), self._max_successes(generation)
             if successes > allowed:
                 yield f"{successes} successes in generation {generation}, {allowed} are explained"
 
@@ -284,59 +310,65 @@ class GuaranteeRules:
 
     def dead_letter(self) -> Iterator[str]:
         for generation in self.grants:
-            letters = [row for row in self.case.dead if row["generation"] == generation]
-            back = any(row["kind"] == "withdrawn" and row["generation"] == generation for row in self.case.transitions)
-            want = int(self._end(generation) == _DEAD and not back)  # withdrawal reopens the previous dead letter
+            dead_letters = [row for row in self.case.dead if row["generation"] == generation]
+            was_withdrawn = any(
+                row["kind"] == "withdrawn" and row["generation"] == generation for row in self.case.transitions
+            )
+            expected_count = int(
+                self._final_state(generation) == _DEAD and not was_withdrawn
+            )  # withdrawal reopens the previous dead letter
             attempts = self.case.of(generation)
-            if len(letters) != want:
-                yield f"generation {generation} has {len(letters)} dead letters, not {want}"
-            elif letters and letters[0]["attempts"] != len(attempts):
-                yield f"its dead letter counts {letters[0]['attempts']} attempts, there were {len(attempts)}"
-            elif letters and not self._cause(letters[0]["cause"], attempts, self.grants[generation][0]):
-                yield f"the dead letter's cause {letters[0]['cause']} does not match the attempts"
+            if len(dead_letters) != expected_count:
+                yield f"generation {generation} has {len(dead_letters)} dead letters, not {expected_count}"
+            elif dead_letters and dead_letters[0]["attempts"] != len(attempts):
+                yield f"its dead letter counts {dead_letters[0]['attempts']} attempts, there were {len(attempts)}"
+            elif dead_letters and not self._cause_matches(
+                dead_letters[0]["cause"], attempts, self.grants[generation][0]
+            ):
+                yield f"the dead letter's cause {dead_letters[0]['cause']} does not match the attempts"
 
-    def _cause(self, cause: str, attempts: list[LedgerRow], most: int) -> bool:
+    def _cause_matches(self, cause: str, attempts: list[LedgerRow], max_attempts: int) -> bool:
         last = attempts[-1] if attempts else None
-        counted = len(attempts) - _waits(attempts)
+        counted_attempts = len(attempts) - _count_postponed(attempts)
         if cause == "age_exhausted":
-            return counted < most and (last is None or last["outcome"] != "permanent")
+            return counted_attempts < max_attempts and (last is None or last["outcome"] != "permanent")
         if last is None:
             return cause == "imported"
         if cause == "permanent":
             return bool(last["outcome"] == "permanent")
         if cause == "ambiguous":
             return any(attempt["outcome"] == "unknown" for attempt in attempts)
-        return counted >= most and (cause == "worker_lost") == (last["category"] == "worker_lost")
+        return counted_attempts >= max_attempts and (cause == "worker_lost") == (last["category"] == "worker_lost")
 
     def fold(self) -> Iterator[str]:
         leased = self.facts["leased_by"] is not None
-        most, deadline, _, _ = self.grants[self.latest]
-        end = self._end(self.latest)
+        max_attempts, deadline, _, _ = self.grants[self.latest]
+        final_state = self._final_state(self.latest)
         attempts = self.case.of(self.latest)
-        want = {
-            "disposition": 1 if leased else 0 if end is None else end,
+        expected = {
+            "disposition": 1 if leased else 0 if final_state is None else final_state,
             "generation": self.latest,
-            "attempt": len(attempts) - _waits(attempts) + leased,
-            "state_max": most,
+            "attempt": len(attempts) - _count_postponed(attempts) + leased,
+            "state_max": max_attempts,
             "state_deadline": deadline,
         }
-        if want["disposition"] == 0 and not self.facts["deferrals"]:
-            want["available_at"] = attempts[-1]["next_at"] if attempts else self.grants[self.latest][3]
-            moved = self._rescheduled(self.latest, self.facts["fence"] + 1)
-            if moved is not None and moved["fence"] == self.facts["fence"]:
-                want["available_at"] = moved["amount"]
-        for column, value in want.items():
+        if expected["disposition"] == 0 and not self.facts["deferrals"]:
+            expected["available_at"] = attempts[-1]["next_at"] if attempts else self.grants[self.latest][3]
+            reschedule = self._last_reschedule(self.latest, self.facts["fence"] + 1)
+            if reschedule is not None and reschedule["fence"] == self.facts["fence"]:
+                expected["available_at"] = reschedule["amount"]
+        for column, value in expected.items():
             if self.facts[column] != value:
                 yield f"{column.removeprefix('state_')} is {self.facts[column]}, the entries add up to {value}"
 
     def overdue(self, now: int, drained: bool, grace_us: int) -> Iterator[str]:
-        word = WORDS[self.facts["disposition"]]
+        state = WORDS[self.facts["disposition"]]
         held = self.facts["hold"] != 0
-        if drained and word in ("waiting", "leased") and not held:
-            yield f"it is still {word} after the drain"
-        elif word == "leased" and self.facts["leased_until"] + grace_us < now:
+        if drained and state in ("waiting", "leased") and not held:
+            yield f"it is still {state} after the drain"
+        elif state == "leased" and self.facts["leased_until"] + grace_us < now:
             yield f"its lease ran out {now - self.facts['leased_until']} us ago"
-        elif word == "waiting" and self.facts["deadline_at"] + grace_us < now and self.latest == 0:
+        elif state == "waiting" and self.facts["deadline_at"] + grace_us < now and self.latest == 0:
             yield "its age budget has run out, and it is still waiting"
-        elif word == "waiting" and not held and self.facts["available_at"] + grace_us < now:
+        elif state == "waiting" and not held and self.facts["available_at"] + grace_us < now:
             yield f"it was due {now - self.facts['available_at']} us ago"

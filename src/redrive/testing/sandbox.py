@@ -67,8 +67,8 @@ class SandboxDelivery:
     """The parsed payload if it is JSON, otherwise bytes."""
 
     def __str__(self) -> str:
-        what = self.view.event_type or self.view.handler
-        return f"{what} {self.payload!r} key={self.view.key!r} tenant={self.view.tenant!r} ({self.view.disposition})"
+        name = self.view.event_type or self.view.handler
+        return f"{name} {self.payload!r} key={self.view.key!r} tenant={self.view.tenant!r} ({self.view.disposition})"
 
 
 class Sandbox:
@@ -91,13 +91,13 @@ class Sandbox:
         self.clock = clock or Clock()
         self._given = ledger
         self._inboxes: list[SandboxReceiver] = []
-        self._draining = threading.Lock()
+        self._drain_lock = threading.Lock()
 
     def __enter__(self) -> Self:
         app = self.app
         app.close()
         self._folder = tempfile.TemporaryDirectory(prefix="redrive-testing-")
-        self._before = {name: getattr(app, name) for name in _MOVED}
+        self._saved_attributes = {name: getattr(app, name) for name in _OVERRIDDEN_ATTRIBUTES}
         app.url = self._given or f"sqlite:///{self._folder.name}/redrive.db"
         if opening.is_postgres(app.url):
             app.url += f"{'&' if '?' in app.url else '?'}schema=redrive_test_{secrets.token_hex(6)}"
@@ -106,7 +106,10 @@ class Sandbox:
         app.mechanism = DATABASE
         self._queues = app.queues
         app.add_queues(
-            {name: replace(one, sandboxed=True, consume=None, auto_import=False) for name, one in app.queues.items()}
+            {
+                name: replace(queue_settings, sandboxed=True, consume=None, auto_import=False)
+                for name, queue_settings in app.queues.items()
+            }
         )
         app._clock = self.clock
         app._random = lambda: 0.5
@@ -122,7 +125,7 @@ class Sandbox:
             if self._given is not None:
                 opening.drop(self.app.url)
         finally:
-            for name, value in self._before.items():
+            for name, value in self._saved_attributes.items():
                 setattr(self.app, name, value)
             self.app.add_queues(self._queues)
             for inbox in self._inboxes:
@@ -145,41 +148,47 @@ class Sandbox:
 
     async def drain_async(self, *, may_die: bool = False) -> None:
         """Run :meth:`drain` on the current event loop."""
-        known = {letter.delivery for letter in await asyncio.to_thread(self.dead_letters)}
+        already_dead = {dead_letter.delivery for dead_letter in await asyncio.to_thread(self.dead_letters)}
         with _ExceptionRecorder() as raised:
             for _ in range(MOST):
-                rest = await self.app.work(burst=True)
+                burst_result = await self.app.work(burst=True)
                 if stuck := await asyncio.to_thread(self._stuck_handlers):
                     raise AssertionError(f"handlers are still running after their timeout: {', '.join(stuck)}")
-                if rest is None or rest.next_due_at is None:
+                if burst_result is None or burst_result.next_due_at is None:
                     break
-                self.clock.advance_to(rest.next_due_at)
+                self.clock.advance_to(burst_result.next_due_at)
             else:
                 raise AssertionError(f"there is still work after the clock has moved {MOST} times")
-        died = [letter for letter in await asyncio.to_thread(self.dead_letters) if letter.delivery not in known]
-        if died and not may_die:
-            listed = "\n".join(
-                f"  {letter.event_type or letter.handler} {letter.delivery}: {letter.cause}, last {letter.category}, "
-                f"after {letter.attempts} attempts"
-                for letter in died
+        new_dead_letters = [
+            dead_letter
+            for dead_letter in await asyncio.to_thread(self.dead_letters)
+            if dead_letter.delivery not in already_dead
+        ]
+        if new_dead_letters and not may_die:
+            listing = "\n".join(
+                f"  {dead_letter.event_type or dead_letter.handler} {dead_letter.delivery}: {dead_letter.cause}, last {dead_letter.category}, "
+                f"after {dead_letter.attempts} attempts"
+                for dead_letter in new_dead_letters
             )
-            raise UnexpectedDeadLetters(f"{len(died)} dead, with may_die=False:\n{listed}") from raised.last
+            raise UnexpectedDeadLetters(
+                f"{len(new_dead_letters)} dead, with may_die=False:\n{listing}"
+            ) from raised.last
 
     async def _drain_for_result(self) -> None:
         """Drain for a caller that waits for a result. Callers take turns, so the clock never moves during a job."""
-        while not self._draining.acquire(blocking=False):  # noqa: ASYNC110 - callers may be on different event loops
+        while not self._drain_lock.acquire(blocking=False):  # noqa: ASYNC110 - callers may be on different event loops
             await asyncio.sleep(0.01)
         try:
             await self.drain_async(may_die=True)
         finally:
-            self._draining.release()
+            self._drain_lock.release()
 
     def _stuck_handlers(self) -> list[str]:
         """Name the handlers with a timeout whose attempts outlived the worker."""
         leased = DeliveryFilter(dispositions=[Disposition.LEASED])
         views = self.app.ledger.read_sync(lambda tx: search_deliveries(tx, leased, None, MOST)).items
-        timed = {name for name, job in self.app.job_handlers.items() if job.timeout_s is not None}
-        return sorted(timed & {view.handler for view in views})
+        timeout_handlers = {name for name, job in self.app.job_handlers.items() if job.timeout_s is not None}
+        return sorted(timeout_handlers & {view.handler for view in views})
 
     # Inspection.
 
@@ -199,7 +208,7 @@ class Sandbox:
 
         def query(tx: Tx, now: int = 0) -> list[SandboxDelivery]:
             views = search_deliveries(tx, DeliveryFilter(), None, MOST).items
-            return [_work(tx, view) for view in reversed(views) if name in (None, view.handler, view.event_type)]
+            return [_load_work(tx, view) for view in reversed(views) if name in (None, view.handler, view.event_type)]
 
         ledger = self.app.ledger
         return ledger.read_sync(query) if connection is None else ledger.run_in(connection, query)
@@ -236,20 +245,22 @@ class Sandbox:
             name = name.name
         if "key" in fields:
             fields["key"] = key_text(fields["key"])
-        every = self.deliveries(connection=connection)
-        found = [
-            one
-            for one in every
-            if name in (one.view.handler, one.view.event_type)
-            and payload == one.payload
-            and all(getattr(one.view, field) == value for field, value in fields.items())
+        all_work = self.deliveries(connection=connection)
+        matches = [
+            work
+            for work in all_work
+            if name in (work.view.handler, work.view.event_type)
+            and payload == work.payload
+            and all(getattr(work.view, field) == value for field, value in fields.items())
         ]
-        if not found or (times is not None and len(found) != times):
-            asked = " ".join([name, repr(payload), *(f"{field}={value!r}" for field, value in fields.items())])
-            wanted = "at least one" if times is None else str(times)
-            there = "\n".join(f"  {one}" for one in every) or "  nothing"
-            raise AssertionError(f"{wanted} expected, {len(found)} found: {asked}\naccepted so far:\n{there}")
-        return found[-1]
+        if not matches or (times is not None and len(matches) != times):
+            criteria = " ".join([name, repr(payload), *(f"{field}={value!r}" for field, value in fields.items())])
+            expected_count = "at least one" if times is None else str(times)
+            listing = "\n".join(f"  {work}" for work in all_work) or "  nothing"
+            raise AssertionError(
+                f"{expected_count} expected, {len(matches)} found: {criteria}\naccepted so far:\n{listing}"
+            )
+        return matches[-1]
 
     # Webhooks.
 
@@ -268,7 +279,7 @@ class Sandbox:
         number = len(self._inboxes)
         secret = Path(self._folder.name) / f"inbox-{number}.secret"
         secret.write_text(inbox.secret)
-        ports = {443, *(one.port for one in self._inboxes)}
+        ports = {443, *(open_inbox.port for open_inbox in self._inboxes)}
         self.app.address_policy = AddressPolicy.build(["127.0.0.0/8"], ports, allow_http=True)
         settings = DestinationSettings(
             inbox.url, event_types, secrets=(SigningSecret(f"file:{secret}"),), allow_http=True
@@ -277,11 +288,20 @@ class Sandbox:
         return inbox
 
 
-_MOVED: Final = ("url", "environment", "mechanism", "worker_settings", "_clock", "_random", "_guard", "_drain_sandbox")
+_OVERRIDDEN_ATTRIBUTES: Final = (
+    "url",
+    "environment",
+    "mechanism",
+    "worker_settings",
+    "_clock",
+    "_random",
+    "_guard",
+    "_drain_sandbox",
+)
 """Application attributes that a sandbox replaces and restores."""
 
 
-def _work(tx: Tx, view: DeliveryView) -> SandboxDelivery:
+def _load_work(tx: Tx, view: DeliveryView) -> SandboxDelivery:
     content_type, body = tx.rows(sql("payload"), (timeline.find(tx, view.id),))[0]
     message = decode(bytes(body), content_type)
     is_json = message.properties.get("content_type") == "application/json"

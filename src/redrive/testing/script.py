@@ -15,7 +15,7 @@ class ResponseScript:
     """The test receiver's scripted responses for each URL path. Raises :class:`ValueError` if the script is invalid."""
 
     def __init__(self, script: Script) -> None:
-        self._paths = {path: _shares(path, entry) for path, entry in script.items()}
+        self._paths = {path: _parse_shares(path, entry) for path, entry in script.items()}
 
     def answer(self, path: str, delivery: str, n: int) -> Answer:
         """Return the response to a delivery's ``n``-th request to a path, counting from 1."""
@@ -23,38 +23,38 @@ class ResponseScript:
         if shares is None:
             return OK
         digest = hashlib.sha256(delivery.encode("latin-1", "replace")).digest()
-        place = int.from_bytes(digest[:6], "big") / 2**48
-        answers = next(answers for limit, answers in shares if place < limit)
-        return answers[min(n, len(answers)) - 1]
+        position = int.from_bytes(digest[:6], "big") / 2**48
+        responses = next(responses for limit, responses in shares if position < limit)
+        return responses[min(n, len(responses)) - 1]
 
 
-def _shares(path: str, entry: Mapping[str, Any]) -> list[tuple[float, Sequence[Answer]]]:
+def _parse_shares(path: str, entry: Mapping[str, Any]) -> list[tuple[float, Sequence[Answer]]]:
     if set(entry) == {"answers"}:
-        return [(2.0, _answers(path, entry["answers"]))]
+        return [(2.0, _check_responses(path, entry["answers"]))]
     if set(entry) != {"share"}:
         raise ValueError(f"{path}: specify either answers or share")
     shares: list[tuple[float, Sequence[Answer]]] = []
     limit = 0.0
-    for part, answers in entry["share"].items():
+    for part, responses in entry["share"].items():
         if part != "default":
             if not 0 <= float(part) <= 1:
                 raise ValueError(f"{path}: a share must be 0 to 1, not {part}")
             limit += float(part)
-            shares.append((limit, _answers(path, answers)))
+            shares.append((limit, _check_responses(path, responses)))
     if limit > 1 + 1e-9:
         raise ValueError(f"{path}: the shares add up to more than 1")
-    return [*shares, (2.0, _answers(path, entry["share"].get("default", [OK])))]
+    return [*shares, (2.0, _check_responses(path, entry["share"].get("default", [OK])))]
 
 
-def _answers(path: str, answers: Sequence[Answer]) -> Sequence[Answer]:
-    if not answers:
+def _check_responses(path: str, responses: Sequence[Answer]) -> Sequence[Answer]:
+    if not responses:
         raise ValueError(f"{path}: the script lists no responses")
-    for answer in answers:
-        kinds = {"status", "hang_s", "rst", "close"} & set(answer)
-        others = set(answer) - kinds - {"effect"}
+    for response in responses:
+        kinds = {"status", "hang_s", "rst", "close"} & set(response)
+        extra_keys = set(response) - kinds - {"effect"}
         allowed = {"headers", "delay_s", "body"} if kinds == {"status"} else set()
-        if len(kinds) != 1 or not others <= allowed:
-            raise ValueError(f"{path}: invalid response: {answer!r}")
-        if "status" in kinds and not 200 <= answer["status"] <= 599:
-            raise ValueError(f"{path}: status must be 200 to 599, not {answer['status']}")
-    return answers
+        if len(kinds) != 1 or not extra_keys <= allowed:
+            raise ValueError(f"{path}: invalid response: {response!r}")
+        if "status" in kinds and not 200 <= response["status"] <= 599:
+            raise ValueError(f"{path}: status must be 200 to 599, not {response['status']}")
+    return responses

@@ -38,17 +38,17 @@ class ReceiverConnection(asyncio.Protocol):
         if not self._buffer:
             self._first_us = time.time_ns() // 1000
         self._buffer += data
-        self._next()
+        self._parse_next_request()
 
-    def _next(self) -> None:
+    def _parse_next_request(self) -> None:
         if self._busy or not self._buffer:
             return None
-        end = self._buffer.find(b"\r\n\r\n")
-        if end < 0:
+        head_end = self._buffer.find(b"\r\n\r\n")
+        if head_end < 0:
             if len(self._buffer) > MAX_HEAD:
                 self._refuse(431)
             return None
-        request_line, *fields = self._buffer[:end].decode("latin-1").split("\r\n")
+        request_line, *fields = self._buffer[:head_end].decode("latin-1").split("\r\n")
         parts = request_line.split(" ")
         headers: dict[str, str] = {}
         for field in fields:
@@ -64,45 +64,47 @@ class ReceiverConnection(asyncio.Protocol):
             return self._refuse(411)
         if int(length) > MAX_BODY:
             return self._refuse(413)
-        stop = end + 4 + int(length)
-        if len(self._buffer) < stop:
+        body_end = head_end + 4 + int(length)
+        if len(self._buffer) < body_end:
             return None
-        body = bytes(self._buffer[end + 4 : stop])
-        del self._buffer[:stop]
+        body = bytes(self._buffer[head_end + 4 : body_end])
+        del self._buffer[:body_end]
         self._busy = True
         return self._receive(self._first_us, parts[1], headers, body, self._reply)
 
-    def _reply(self, answer: Answer) -> None:
+    def _reply(self, response: Answer) -> None:
         if self._transport.is_closing():
             return
-        if "rst" in answer:
+        if "rst" in response:
             sock = self._transport.get_extra_info("socket")
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             self._transport.abort()
-        elif "close" in answer:
+        elif "close" in response:
             self._transport.close()
-        elif "hang_s" in answer:
-            asyncio.get_running_loop().call_later(answer["hang_s"], self._transport.close)
-        elif answer.get("delay_s"):
-            asyncio.get_running_loop().call_later(answer["delay_s"], self._respond, answer)
+        elif "hang_s" in response:
+            asyncio.get_running_loop().call_later(response["hang_s"], self._transport.close)
+        elif response.get("delay_s"):
+            asyncio.get_running_loop().call_later(response["delay_s"], self._respond, response)
         else:
-            self._respond(answer)
+            self._respond(response)
 
-    def _respond(self, answer: Answer) -> None:
+    def _respond(self, response: Answer) -> None:
         if self._transport.is_closing():
             return
-        self._transport.write(_response(answer["status"], answer.get("headers", {}), answer.get("body", "")))
+        self._transport.write(
+            _encode_response(response["status"], response.get("headers", {}), response.get("body", ""))
+        )
         self._busy = False
         self._first_us = time.time_ns() // 1000
-        self._next()
+        self._parse_next_request()
 
     def _refuse(self, status: int) -> None:
         print(f"receiver: a request was refused with {status} and is not in the log", file=sys.stderr, flush=True)
-        self._transport.write(_response(status, {"Connection": "close"}, ""))
+        self._transport.write(_encode_response(status, {"Connection": "close"}, ""))
         self._transport.close()
 
 
-def _response(status: int, headers: Mapping[str, str], body: str) -> bytes:
+def _encode_response(status: int, headers: Mapping[str, str], body: str) -> bytes:
     try:
         phrase = http.HTTPStatus(status).phrase
     except ValueError:

@@ -13,7 +13,7 @@ from redrive.domain.event_filter import matches_any
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.errors import InvalidInput, LedgerError, RedriveError
 from redrive.ledger.base import Ledger
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations
 from redrive.ledger.tables.secret_expiry import rotation_hint
 from redrive.ledger.tx import Tx
 from redrive.webhooks.guard import AddressPolicy
@@ -65,24 +65,24 @@ class FanOut:
 
     def refresh(self, tx: Tx) -> None:
         """Clear the cache if the registry has changed. Call once per transaction, before :meth:`subscribers`."""
-        revision = registry.revision(tx)
+        revision = destinations.revision(tx)
         if revision != self._revision or len(self._matches) > 50_000:
             self._matches.clear()
             self._revision = revision
 
     def subscribers(self, tx: Tx, tenant: str, event_type: str) -> list[Subscriber]:
         """Return the tenant's destinations that subscribe to the event type, ordered by ID."""
-        found = self._matches.get((tenant, event_type))
-        if found is None:
-            found = self._matches[tenant, event_type] = self._match(tx, tenant, event_type)
-        return found
+        subscribers = self._matches.get((tenant, event_type))
+        if subscribers is None:
+            subscribers = self._matches[tenant, event_type] = self._match(tx, tenant, event_type)
+        return subscribers
 
     def _match(self, tx: Tx, tenant: str, event_type: str) -> list[Subscriber]:
-        rows = sorted(registry.listed(tx, tenant), key=lambda row: row.destination_id)
+        rows = sorted(destinations.listed(tx, tenant), key=lambda row: row.destination_id)
         return [
             Subscriber(row.destination_id, row.scope, policy_of(row.settings), bool(row.enabled))
             for row in rows
-            if matches_any(filters_of(registry.filters_of(tx, row.destination_id)), event_type)
+            if matches_any(filters_of(destinations.filters_of(tx, row.destination_id)), event_type)
         ]
 
 
@@ -123,11 +123,11 @@ class CompiledDestination:
         self._target = target
         self._refs = [(parse_ref(secret.ref), secret.until) for secret in settings.secrets]
         self._signer: tuple[list[Secret], Signer] | None = None
-        self._made: tuple[tuple[bytes | None, tuple[tuple[bytes, bytes], ...], bool, bool], RequestTemplate] | None = (
-            None
-        )
-        self._ready: tuple[RequestTemplate, Signer | None] | None = None
-        self._ready_until = 0.0
+        self._cached_template: (
+            tuple[tuple[bytes | None, tuple[tuple[bytes, bytes], ...], bool, bool], RequestTemplate] | None
+        ) = None
+        self._prepared: tuple[RequestTemplate, Signer | None] | None = None
+        self._prepared_until = 0.0
         self.traced = False
         """Whether the request template ends with a trace context header."""
 
@@ -142,22 +142,22 @@ class CompiledDestination:
         Secrets are rechecked every :data:`STALE_S` seconds. Both objects are reused until a secret changes.
         """
         now = self._clock()
-        if self._ready is None or now >= self._ready_until:
-            self._ready = None  # stop using the old secret even if reloading it fails
-            signer = self._sign_with(now_us)
-            self._ready = (self._template(signed=signer is not None), signer)
-            self._ready_until = now + STALE_S
-        return self._ready
+        if self._prepared is None or now >= self._prepared_until:
+            self._prepared = None  # stop using the old secret even if reloading it fails
+            signer = self._current_signer(now_us)
+            self._prepared = (self._build_template(signed=signer is not None), signer)
+            self._prepared_until = now + STALE_S
+        return self._prepared
 
-    def _template(self, *, signed: bool) -> RequestTemplate:
+    def _build_template(self, *, signed: bool) -> RequestTemplate:
         settings = self.settings
         authorization = None
         if settings.proxy_authorization is not None:
             authorization = self._secrets.resolve(parse_ref(settings.proxy_authorization)).reveal()
         headers = tuple(resolve_headers(settings.headers, self._secrets.resolve))
         self.traced = tracing.active is not None and not any(name.lower() == b"traceparent" for name, _ in headers)
-        made_from = (authorization, headers, signed, self.traced)
-        if self._made is None or self._made[0] != made_from:
+        cache_key = (authorization, headers, signed, self.traced)
+        if self._cached_template is None or self._cached_template[0] != cache_key:
             target = self._target
             endpoint = HttpEndpoint(
                 target.scheme,
@@ -169,21 +169,21 @@ class CompiledDestination:
                 local_names=bool(self._guard.allowed_private),
             )
             # Reuse the endpoint and its connections. Only the proxy authorization can change its identity.
-            if self._made is not None and self._made[0][0] == authorization:
-                endpoint = self._made[1].endpoint
+            if self._cached_template is not None and self._cached_template[0][0] == authorization:
+                endpoint = self._cached_template[1].endpoint
             template = RequestTemplate(
                 endpoint,
                 self.path,
                 VARYING + ((SIGNATURE,) if signed else ()) + ((tracing.HEADER,) if self.traced else ()),
-                made_from[1],
+                cache_key[1],
                 settings.timeouts,
                 fresh=self.fresh,
                 max_response_body=settings.max_response_body,
             )
-            self._made = (made_from, template)
-        return self._made[1]
+            self._cached_template = (cache_key, template)
+        return self._cached_template[1]
 
-    def _sign_with(self, now_us: int) -> Signer | None:
+    def _current_signer(self, now_us: int) -> Signer | None:
         """Return a signer for all unexpired secrets, or None if the destination is configured without secrets."""
         if not self._refs:
             return None
@@ -194,15 +194,18 @@ class CompiledDestination:
                 param="secrets",
                 hint=rotation_hint(self.destination.tenant, self.destination.name),
             )
-        current = [self._secrets.resolve(ref) for ref in refs]
+        current_secrets = [self._secrets.resolve(ref) for ref in refs]
         # The cache returns the same object until a secret's value changes.
-        held = self._signer
+        cached = self._signer
         if (
-            held is None
-            or len(held[0]) != len(current)
-            or any(a is not b for a, b in zip(*held[:1], current, strict=True))
+            cached is None
+            or len(cached[0]) != len(current_secrets)
+            or any(
+                cached_secret is not current_secret
+                for cached_secret, current_secret in zip(*cached[:1], current_secrets, strict=True)
+            )
         ):
-            for ref, secret in zip(refs, current, strict=True):
+            for ref, secret in zip(refs, current_secrets, strict=True):
                 try:
                     Signer([secret])
                 except InvalidInput as exc:
@@ -210,8 +213,8 @@ class CompiledDestination:
                     raise SecretUnavailable(
                         f"the secret {ref} cannot be used: {exc.message}", param="secrets"
                     ) from None
-            held = self._signer = (current, Signer(current, self.destination.destination_id))
-        return held[1]
+            cached = self._signer = (current_secrets, Signer(current_secrets, self.destination.destination_id))
+        return cached[1]
 
 
 class DestinationCache:
@@ -223,7 +226,7 @@ class DestinationCache:
         self._clock = clock
         self._secrets = SecretCache()
         self._revision: int | None = None
-        self._checked = float("-inf")
+        self._checked_at = float("-inf")
         self._destinations: dict[str, CompiledDestination | None] = {}
         self._schemas: Schemas | None = None
         self._failure: LedgerError | None = None
@@ -231,7 +234,7 @@ class DestinationCache:
 
     def forget(self) -> None:
         """Force a check for registry changes on the next lookup."""
-        self._checked = float("-inf")
+        self._checked_at = float("-inf")
 
     def destination(self, destination_id: str) -> CompiledDestination | None:
         """Return the compiled destination, or None if the ID does not exist."""
@@ -242,7 +245,7 @@ class DestinationCache:
             pass
 
         def query(tx: Tx) -> CompiledDestination | None:
-            row = registry.find(tx, destination_id)
+            row = destinations.find(tx, destination_id)
             return None if row is None else CompiledDestination(load(tx, row), self._guard, self._secrets)
 
         compiled = self._destinations[destination_id] = self._read(query)
@@ -254,10 +257,10 @@ class DestinationCache:
         The key is based on the ``credential_scope`` setting if there is one, otherwise it is the destination ID.
         """
         try:
-            found = self.destination(destination_id)
+            compiled = self.destination(destination_id)
         except RedriveError:
             return destination_id
-        scope = None if found is None else found.settings.credential_scope
+        scope = None if compiled is None else compiled.settings.credential_scope
         return destination_id if scope is None else f"credential {scope}"
 
     def schemas(self) -> Schemas:
@@ -265,17 +268,17 @@ class DestinationCache:
         self._refresh()
         if self._schemas is None:
             schemas = Schemas()
-            for event_type, text in self._read(registry.schemas):
+            for event_type, text in self._read(destinations.schemas):
                 schemas.register(event_type, text)
             self._schemas = schemas
         return self._schemas
 
     def _refresh(self) -> None:
         now = self._clock()
-        if now - self._checked < STALE_S:
+        if now - self._checked_at < STALE_S:
             return
-        self._checked = now
-        revision = self._read(registry.revision)
+        self._checked_at = now
+        revision = self._read(destinations.revision)
         if revision != self._revision:
             self._revision = revision
             self._destinations.clear()
@@ -287,14 +290,14 @@ class DestinationCache:
         This runs on the worker's event loop, which an unresponsive database blocks for seconds. Caching the error
         avoids one wait per webhook and leaves the loop free at least half of the time.
         """
-        failure, asked = self._failure, self._clock()
-        if failure is not None and asked < self._retry_at:
+        failure, started_at = self._failure, self._clock()
+        if failure is not None and started_at < self._retry_at:
             raise failure.with_traceback(None)
         try:
-            found = self._ledger.read_sync(query)
+            result = self._ledger.read_sync(query)
         except LedgerError as exc:
-            failed = self._clock()
-            self._failure, self._retry_at = exc, failed + max(STALE_S, failed - asked)
+            failed_at = self._clock()
+            self._failure, self._retry_at = exc, failed_at + max(STALE_S, failed_at - started_at)
             raise
         self._failure = None
-        return found
+        return result

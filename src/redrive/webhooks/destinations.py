@@ -16,9 +16,9 @@ from redrive.domain.identity import to_text
 from redrive.domain.values import check_event_type, check_label, check_reason, check_slug
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits import destination_state as switched
+from redrive.ledger.limits import destination_state
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
@@ -53,7 +53,7 @@ def _check_not_removed(destination: Destination | DestinationRow) -> None:
         raise Conflict(f"destination {destination.destination_id} was removed", param="name", hint="add a new one")
 
 
-def _locked(tx: Tx, actor: str, name: str, tenant: str) -> DestinationRow:
+def _lock_destination(tx: Tx, actor: str, name: str, tenant: str) -> DestinationRow:
     """Return a destination, locked so that a concurrent change is neither lost nor able to undo its removal."""
     destination_id = lookup.destination(tx, actor, name, tenant).destination_id
     tx.rows(sql("destination_lock"), (destination_id,))
@@ -134,13 +134,13 @@ class Destinations:
                 now,
                 now,
             )
-            if not registry.insert(tx, row, settings.event_types, settings.policy):
+            if not destinations_table.insert(tx, row, settings.event_types, settings.policy):
                 raise Conflict(
                     f"tenant {tenant!r} already has a destination {name!r}",
                     param="name",
                     hint="choose another name, or change the existing one",
                 )
-            registry.set_credential(tx, destination_id, settings.credential_scope)
+            destinations_table.set_credential(tx, destination_id, settings.credential_scope)
             append_audit(tx, now, actor, "destination.add", destination_id, reason, None, described(settings))
             return load(tx, row)
 
@@ -213,12 +213,12 @@ class Destinations:
 
         def edit(tx: Tx, now: int, row: DestinationRow) -> DestinationSettings:
             settings, until = load(tx, row).settings, now + overlap_us
-            old = (
+            expiring_secrets = (
                 replace(secret, until=min(secret.until or until, until))
                 for secret in settings.secrets
                 if secret.until is None or secret.until > now
             )
-            return replace(settings, secrets=(SigningSecret(ref), *old))
+            return replace(settings, secrets=(SigningSecret(ref), *expiring_secrets))
 
         return self._update(name, tenant, actor, reason, edit)
 
@@ -233,7 +233,7 @@ class Destinations:
         """Replace a destination's settings with the result of ``edit``, which runs while the destination is locked."""
 
         def update(tx: Tx, now: int) -> Destination:
-            row = _locked(tx, actor, name, tenant)
+            row = _lock_destination(tx, actor, name, tenant)
             _check_not_removed(row)
             settings = edit(tx, now, row)
             if not may_set_all(actor):  # only an admin can replace settings that this version cannot read
@@ -242,11 +242,13 @@ class Destinations:
             previous = _readable_settings(tx, row)
             refuse_malformed_secrets(settings, previous)  # after the privilege check, because it reads the secrets
             before, after = (None, described(settings)) if previous is None else differences(previous, settings)
-            new = row._replace(scope=settings.scope, url=settings.url, settings=settings.to_json(), updated_at=now)
-            registry.update(tx, new, settings.event_types, settings.policy)
-            registry.set_credential(tx, row.destination_id, settings.credential_scope)
+            updated_row = row._replace(
+                scope=settings.scope, url=settings.url, settings=settings.to_json(), updated_at=now
+            )
+            destinations_table.update(tx, updated_row, settings.event_types, settings.policy)
+            destinations_table.set_credential(tx, row.destination_id, settings.credential_scope)
             append_audit(tx, now, actor, "destination.change", row.destination_id, reason, before, after)
-            return load(tx, new)
+            return load(tx, updated_row)
 
         return self._ledger.transact_sync(update, "operator")
 
@@ -317,7 +319,7 @@ class Destinations:
         check_reason(reason)
 
         def write(tx: Tx, now: int) -> str:
-            row = _locked(tx, actor, name, tenant)
+            row = _lock_destination(tx, actor, name, tenant)
             if not row.removed:
                 removal.mark(tx, now, row, actor, reason)
             return row.destination_id
@@ -355,7 +357,7 @@ class Destinations:
             NotFound: The destination does not exist.
         """
         check_reason(reason)
-        destination_id = self._switch(name, tenant, False, actor, reason)
+        destination_id = self._set_enabled(name, tenant, False, actor, reason)
         return switching.set_holds(self._ledger, destination_id, True, actor, reason, progress)
 
     @operation(Role.OPERATOR, "enable destinations", BY_TENANT)
@@ -383,10 +385,10 @@ class Destinations:
         Raises:
             NotFound: The destination does not exist.
         """
-        destination_id = self._switch(name, tenant, True, actor, reason)
+        destination_id = self._set_enabled(name, tenant, True, actor, reason)
         return switching.set_holds(self._ledger, destination_id, False, actor, "enabled", progress)
 
-    def disable_gone(self, destination_id: str, probe_us: int = switched.FIRST_PROBE_US) -> None:
+    def disable_gone(self, destination_id: str, probe_us: int = destination_state.FIRST_PROBE_US) -> None:
         """Disable a destination that returned 410 Gone, and hold its pending deliveries. Called by workers."""
         self.disable_automatically(destination_id, GONE, probe_us)
 
@@ -394,7 +396,7 @@ class Destinations:
         self,
         destination_id: str,
         why: str,
-        probe_us: int = switched.FIRST_PROBE_US,
+        probe_us: int = destination_state.FIRST_PROBE_US,
         still: Callable[[Tx], object] | None = None,
         stop: threading.Event | None = None,
     ) -> None:
@@ -454,9 +456,9 @@ class Destinations:
         """
         from redrive.webhooks.probe import test
 
-        found = self.get(name, tenant=tenant, actor=actor)
-        _check_not_removed(found)
-        return test(self._ledger, self._guard, found, actor, reason)
+        destination = self.get(name, tenant=tenant, actor=actor)
+        _check_not_removed(destination)
+        return test(self._ledger, self._guard, destination, actor, reason)
 
     @operation(Role.OPERATOR, "set schemas")
     def set_schema(
@@ -489,10 +491,10 @@ class Destinations:
 
         def write(tx: Tx, now: int) -> None:
             tx.rows(sql("registry_lock"))  # before reading, so that a concurrent change is detected
-            before = dict(registry.schemas(tx)).get(event_type)
+            before = dict(destinations_table.schemas(tx)).get(event_type)
             if current is not ... and (None if before is None else json.loads(before)) != current:
                 raise Conflict(f"the schema of {event_type} has changed since you loaded it", param="schema")
-            registry.set_schema(tx, event_type, text, now)
+            destinations_table.set_schema(tx, event_type, text, now)
             append_audit(tx, now, actor, "event_type.schema", event_type, reason, before, text)
 
         self._ledger.transact_sync(write, "operator")
@@ -500,12 +502,12 @@ class Destinations:
     @operation(Role.VIEWER, "view schemas")
     def schemas(self, *, actor: str = "library") -> dict[str, Any]:
         """Return the JSON Schemas, keyed by event type."""
-        stored = self._ledger.read_sync(registry.schemas)
+        stored = self._ledger.read_sync(destinations_table.schemas)
         return {event_type: json.loads(text) for event_type, text in stored}
 
-    def _switch(self, name: str, tenant: str, enabled: bool, actor: str, reason: str | None) -> str:
+    def _set_enabled(self, name: str, tenant: str, enabled: bool, actor: str, reason: str | None) -> str:
         def write(tx: Tx, now: int) -> str:
-            row = _locked(tx, actor, name, tenant)
+            row = _lock_destination(tx, actor, name, tenant)
             _check_not_removed(row)
             switching.set_enabled(tx, now, row, enabled, actor, reason)
             return row.destination_id

@@ -15,33 +15,33 @@ from redrive.webhooks.url import parse_url
 
 def differences(old: DestinationSettings, new: DestinationSettings) -> tuple[str, str]:
     """Return the old and new values of the changed settings as two JSON objects."""
-    before, after = _compared(old, new)
+    before, after = _diff_fields(old, new)
     return json.dumps(before), json.dumps(after)
 
 
 def described(new: DestinationSettings) -> str:
     """Return a new destination's origin and non-default settings as JSON."""
-    told = _compared(DestinationSettings(new.url), new)[1]
-    return json.dumps({"url": _origin(new.url), **told})
+    non_defaults = _diff_fields(DestinationSettings(new.url), new)[1]
+    return json.dumps({"url": _origin(new.url), **non_defaults})
 
 
-def _compared(old: Any, new: Any) -> tuple[dict[str, Any], dict[str, Any]]:
+def _diff_fields(old: Any, new: Any) -> tuple[dict[str, Any], dict[str, Any]]:
     before: dict[str, Any] = {}
     after: dict[str, Any] = {}
-    for name in (each.name for each in fields(new)):
-        was, now = getattr(old, name), getattr(new, name)
-        if was == now:
+    for name in (field.name for field in fields(new)):
+        old_value, new_value = getattr(old, name), getattr(new, name)
+        if old_value == new_value:
             continue
-        if is_dataclass(now):
-            before[name], after[name] = _compared(was, now)
+        if is_dataclass(new_value):
+            before[name], after[name] = _diff_fields(old_value, new_value)
         elif name == "url":
-            before[name], after[name] = _origin(was), _origin(now)
+            before[name], after[name] = _origin(old_value), _origin(new_value)
             if before[name] == after[name]:
                 after[name] += " (another path)"
         elif name == "headers":
-            before[name], after[name] = _headers(was, {}), _headers(now, dict(was))
+            before[name], after[name] = _format_headers(old_value, {}), _format_headers(new_value, dict(old_value))
         else:
-            before[name], after[name] = _plain(name, was), _plain(name, now)
+            before[name], after[name] = _json_value(name, old_value), _json_value(name, new_value)
     return before, after
 
 
@@ -49,7 +49,7 @@ def _origin(url: str) -> str:
     return f"{parse_url(url).origin}/..."
 
 
-def _headers(headers: tuple[tuple[str, str], ...], before: dict[str, str]) -> list[str]:
+def _format_headers(headers: tuple[tuple[str, str], ...], before: dict[str, str]) -> list[str]:
     """Format headers, masking literal values and marking those that changed. Secret references are shown."""
     return [
         f"{name}: {value if looks_like_ref(value) else MASK}"
@@ -58,9 +58,9 @@ def _headers(headers: tuple[tuple[str, str], ...], before: dict[str, str]) -> li
     ]
 
 
-def _plain(name: str, value: Any) -> Any:
+def _json_value(name: str, value: Any) -> Any:
     if name == "secrets":
-        return [one.ref + ("" if one.until is None else f" until {iso(one.until)}") for one in value]
+        return [secret.ref + ("" if secret.until is None else f" until {iso(secret.until)}") for secret in value]
     if name == "overrides":
         return [f"{status}={outcome}" for status, outcome in value]
     return list(value) if isinstance(value, tuple) else value

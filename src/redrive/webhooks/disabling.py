@@ -22,7 +22,7 @@ from redrive.ledger.limits import gates
 from redrive.ledger.limits.destination_state import FIRST_PROBE_US
 from redrive.ledger.records import iso, span
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations as destinations_table
 from redrive.ledger.tx import Row, Tx
 from redrive.webhooks.destinations import ENGINE, Destinations
 
@@ -72,12 +72,12 @@ class AutoDisabler:
         """
         stop = threading.Event() if stop is None else stop
         now = self._ledger.estimate()
-        for destination_id, opened_at in self._ledger.peek_sync(self._overdue):
+        for destination_id, opened_at in self._ledger.peek_sync(self._overdue_destinations):
             if stop.is_set():
                 return
-            why = f"circuit breaker open for {span(self._after_us or 0)}, since {iso(opened_at)}"
-            still = partial(self._overdue, destination_id=destination_id)
-            self._destinations.disable_automatically(destination_id, why, self._probe_us, still, stop)
+            reason = f"circuit breaker open for {span(self._after_us or 0)}, since {iso(opened_at)}"
+            is_still_overdue = partial(self._overdue_destinations, destination_id=destination_id)
+            self._destinations.disable_automatically(destination_id, reason, self._probe_us, is_still_overdue, stop)
         rows = self._ledger.peek_sync(lambda tx: tx.rows(sql("destinations_to_tell"), (now, MANY)))
         for row in map(_DisabledRow._make, rows):
             if stop.is_set():
@@ -87,7 +87,7 @@ class AutoDisabler:
             if row.probe_at <= now:
                 self._run_step(self._probe, row, "probed")
 
-    def _overdue(self, tx: Tx, destination_id: str | None = None) -> list[Row]:
+    def _overdue_destinations(self, tx: Tx, destination_id: str | None = None) -> list[Row]:
         """Return (destination ID, time its breaker opened) for the destinations to disable.
 
         A destination without a recent attempt is excluded, because it may have recovered.
@@ -96,12 +96,12 @@ class AutoDisabler:
             return []
         return tx.rows(sql("breakers_overdue"), (self._after_us, MANY, destination_id))
 
-    def _run_step(self, step: Callable[[_DisabledRow], None], row: _DisabledRow, what: str) -> None:
+    def _run_step(self, step: Callable[[_DisabledRow], None], row: _DisabledRow, verb: str) -> None:
         """Run a step and log any failure, so that the other steps still run. The next pass retries it."""
         try:
             step(row)
         except RedriveError as exc:
-            _log.warning("destination %s is disabled and cannot be %s yet: %s", row.destination_id, what, exc)
+            _log.warning("destination %s is disabled and cannot be %s yet: %s", row.destination_id, verb, exc)
 
     def _announce(self, row: _DisabledRow) -> None:
         payload = {
@@ -113,25 +113,25 @@ class AutoDisabler:
         }
         # The event ID identifies this disabling, so publishing it again is idempotent.
         self._publish(DISABLED, payload, [DISABLED, row.destination_id, row.disabled_at], row.tenant)
-        announced = (row.destination_id, row.disabled_at)
-        self._ledger.transact_sync(lambda tx, now: tx.run(sql("destination_announced"), announced))
+        params = (row.destination_id, row.disabled_at)
+        self._ledger.transact_sync(lambda tx, now: tx.run(sql("destination_announced"), params))
 
     def _probe(self, row: _DisabledRow) -> None:
         """Release one held delivery as a probe."""
 
         def operation(tx: Tx, now: int) -> int | None:
-            found = registry.find(tx, row.destination_id)
-            if found is None or found.enabled or found.probe_at is None or found.probe_at > now:
+            destination = destinations_table.find(tx, row.destination_id)
+            if destination is None or destination.enabled or destination.probe_at is None or destination.probe_at > now:
                 return None
-            picked = tx.rows(sql("probe_pick"), (row.destination_id, now))
-            if not picked:
+            probe_rows = tx.rows(sql("probe_pick"), (row.destination_id, now))
+            if not probe_rows:
                 # Having no delivery to probe with is not a failure, so do not back off.
                 tx.run(sql("destination_probe"), (row.destination_id, now + self._probe_us, None))
                 return None
-            wait = min(max(self._probe_us, now - row.disabled_at), LAST_PROBE_US)
-            seq, generation, fence = picked[0]
-            tx.run(sql("destination_probe"), (row.destination_id, now + wait, seq))
-            registry.touch(tx)
+            wait_us = min(max(self._probe_us, now - row.disabled_at), LAST_PROBE_US)
+            seq, generation, fence = probe_rows[0]
+            tx.run(sql("destination_probe"), (row.destination_id, now + wait_us, seq))
+            destinations_table.touch(tx)
             tx.run(sql("hold_one"), (seq, 0))
             note(tx, now, seq, "released", generation, fence, actor=ENGINE, reason="trial of a disabled destination")
             gates.event(
@@ -140,7 +140,7 @@ class AutoDisabler:
                 Gate(GateKind.DESTINATION, row.destination_id),
                 "probed",
                 "sending one held delivery as a trial",
-                now + wait,
+                now + wait_us,
             )
             return int(seq)
 

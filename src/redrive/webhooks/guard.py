@@ -152,8 +152,8 @@ class AddressPolicy:
                     hint="for example 127.0.0.0/8",
                 )
         for name, version, bits in (("_opened4", 4, 32), ("_opened6", 6, 128)):
-            mine = [(network, "open") for network in self.allowed_private if network.version == version]
-            object.__setattr__(self, name, _Ranges(mine, bits, None))
+            networks = [(network, "open") for network in self.allowed_private if network.version == version]
+            object.__setattr__(self, name, _Ranges(networks, bits, None))
 
     @classmethod
     def build(
@@ -200,7 +200,7 @@ class AddressPolicy:
         else:
             return NOT_AN_ADDRESS
         if is_ipv6:
-            return None if self._opened6.find(number) else _judge_ipv6(number)
+            return None if self._opened6.find(number) else _ipv6_block_reason(number)
         return None if self._opened4.find(number) else _IPV4.find(number)
 
     def check_target(self, target: ParsedUrl) -> None:
@@ -210,50 +210,50 @@ class AddressPolicy:
         ``localhost`` (RFC 6761). Host names are checked when connecting.
         """
         if target.scheme != "https" and not self.allow_http:
-            raise _forbidden("plain http is not allowed", "use https, or allow http for this destination")
+            raise _forbidden_error("plain http is not allowed", "use https, or allow http for this destination")
         if target.port not in self.allowed_ports and not (
             self.allow_http and target.scheme == "http" and target.port == 80
         ):
-            raise _forbidden(f"port {target.port} is not allowed", "add the port to the allowed_ports setting")
+            raise _forbidden_error(f"port {target.port} is not allowed", "add the port to the allowed_ports setting")
         host = target.host
         if target.is_literal:
             reason = self.judge(host)
         elif looks_numeric(host):
-            meant = inet_aton(host)
-            reason = NOT_AN_ADDRESS if meant is None else self.judge(meant)
+            numeric_address = inet_aton(host)
+            reason = NOT_AN_ADDRESS if numeric_address is None else self.judge(numeric_address)
         elif host == "localhost" or host.endswith(".localhost"):
             reason = self.judge("127.0.0.1") and self.judge("::1")
         else:
             reason = None
         if reason is not None:
-            raise _forbidden(
+            raise _forbidden_error(
                 f"SSRF protection blocks {host} ({reason})",
                 "to allow a private network, add it to the allowed_private setting",
             )
 
 
-def _judge_ipv6(number: int) -> str | None:
+def _ipv6_block_reason(number: int) -> str | None:
     if number >> 32 == _NAT64_HIGH:
-        inner = _IPV4.find(number & _LOW32)
-        return None if inner is None else f"nat64:{inner}"
+        ipv4_reason = _IPV4.find(number & _LOW32)
+        return None if ipv4_reason is None else f"nat64:{ipv4_reason}"
     reason = _IPV6.find(number)
     if reason is None:
         if (number >> 32) & _LOW32 in _ISATAP:
-            inner = _IPV4.find(number & _LOW32)
-            return None if inner is None else f"isatap:{inner}"
+            ipv4_reason = _IPV4.find(number & _LOW32)
+            return None if ipv4_reason is None else f"isatap:{ipv4_reason}"
         return None
     if reason in _EMBEDDING:
         # Always blocked. The embedded address only refines the reason code.
         if reason == "6to4":
-            inside = number >> 80
+            embedded_ipv4 = number >> 80
         elif reason == "teredo":
-            inside = ~number  # RFC 4380, 4: the client's address is stored inverted
+            embedded_ipv4 = ~number  # RFC 4380, 4: the client's address is stored inverted
         else:
-            inside = number
-        inner = _IPV4.find(inside & _LOW32)
-        return reason if inner is None else f"{reason}:{inner}"
+            embedded_ipv4 = number
+        ipv4_reason = _IPV4.find(embedded_ipv4 & _LOW32)
+        return reason if ipv4_reason is None else f"{reason}:{ipv4_reason}"
     return reason
 
 
-def _forbidden(message: str, hint: str) -> ForbiddenAddress:
+def _forbidden_error(message: str, hint: str) -> ForbiddenAddress:
     return ForbiddenAddress(message, param="url", hint=hint)

@@ -108,7 +108,7 @@ class WebhookHandler:
         self._sender = sender
         self._confirms = confirms
         self._on_gone = on_gone
-        self._on_tried = on_tried or _ignore_probe
+        self._on_probe_result = on_tried or _ignore_probe
         self._decoders = Decoders({envelope_version: decode_opaque})
 
     @property
@@ -124,12 +124,12 @@ class WebhookHandler:
             return _UNREADABLE
         if destination is None:
             return _NO_DESTINATION
-        tries = False
+        is_probe = False
         if not destination.enabled:
             destination = self._if_probe(lease, destination)
             if destination is None:
                 return _DISABLED
-            tries = True
+            is_probe = True
         if destination.forbidden:
             return _FORBIDDEN
         try:
@@ -138,28 +138,28 @@ class WebhookHandler:
             )
         except Undecodable:
             return _UNDECODABLE
-        where = self._catalog.schemas().check(lease.event_type or "", body)
-        if where is not None:
-            _log.info("delivery payload does not match the schema of %s at %s", lease.event_type, where)
+        error_location = self._catalog.schemas().check(lease.event_type or "", body)
+        if error_location is not None:
+            _log.info("delivery payload does not match the schema of %s at %s", lease.event_type, error_location)
             return _PAYLOAD_INVALID
-        asked = False
+        was_confirm_called = False
         try:
             if guard.on_unknown is OnUnknown.CONFIRM:
                 destination.ready(self._clock())  # load secrets first, so a missing one costs no attempt
                 verdict = await self._confirm(lease, destination, body, guard)
                 if verdict is not None:
                     return verdict
-                asked = True
+                was_confirm_called = True
             call = None if tracing.active is None else tracing.active.call(*destination.address)
             request = self.request(lease, destination, body, guard, call)
         except SecretUnavailable as exc:
             _log.error("destination %s: %s", lease.destination, exc)
-            return ruled_out(OWN_FAULT) if asked else OWN_FAULT
-        outcome = await self._send(lease, destination, request, guard, tries=tries)
+            return ruled_out(OWN_FAULT) if was_confirm_called else OWN_FAULT
+        outcome = await self._send(lease, destination, request, guard, is_probe=is_probe)
         if call is not None:
             call.end(outcome)
         # None means the lease has probably expired. Still try to record the confirm function's result.
-        return ruled_out(outcome or OWN_FAULT) if asked else outcome
+        return ruled_out(outcome or OWN_FAULT) if was_confirm_called else outcome
 
     def _if_probe(self, lease: Lease, destination: CompiledDestination) -> CompiledDestination | None:
         """Return a destination that is cached as disabled if this delivery may be sent to it anyway, otherwise None.
@@ -169,10 +169,10 @@ class WebhookHandler:
         """
         if lease.seq != destination.destination.probe_seq:
             self._catalog.forget()  # the cache may predate the choice of probe
-            found = self._catalog.destination(lease.destination)
-            if found is None or (not found.enabled and lease.seq != found.destination.probe_seq):
+            reloaded = self._catalog.destination(lease.destination)
+            if reloaded is None or (not reloaded.enabled and lease.seq != reloaded.destination.probe_seq):
                 return None
-            return found
+            return reloaded
         return destination
 
     async def _send(
@@ -182,7 +182,7 @@ class WebhookHandler:
         request: PreparedRequest,
         guard: LeaseGuard,
         *,
-        tries: bool,
+        is_probe: bool,
     ) -> Outcome | None:
         if not guard.holds():
             return None
@@ -202,13 +202,13 @@ class WebhookHandler:
                 )
             elif _log.isEnabledFor(logging.DEBUG):
                 _log.debug("delivery to %s failed: %s", lease.destination, observation)
-        if tries and not destination.enabled:
+        if is_probe and not destination.enabled:
             delivered = outcome.kind is OutcomeKind.DELIVERED
             if outcome.disable_destination:
                 # The destination is already disabled. Another 410 must not dead-letter the probe.
                 outcome = replace(outcome, kind=OutcomeKind.RETRYABLE, disable_destination=False)
             try:
-                await self._on_tried(lease.destination, lease.seq, delivered)
+                await self._on_probe_result(lease.destination, lease.seq, delivered)
             except Exception:
                 _log.exception("could not record the probe result for destination %s", lease.destination)
         elif outcome.disable_destination:
@@ -231,20 +231,20 @@ class WebhookHandler:
         now_us = self._clock()
         timestamp = now_us // 1_000_000
         template, signer = destination.ready(now_us)
-        text = to_text("dlv", lease.delivery_id)
-        delivery = text.encode()
+        delivery_id = to_text("dlv", lease.delivery_id)
+        delivery_bytes = delivery_id.encode()
         values = [
             lease.content_type.encode(),
-            delivery,
+            delivery_bytes,
             b"%d" % timestamp,
-            b'"%b"' % delivery,
+            b'"%b"' % delivery_bytes,
             to_text("evt", lease.event_id or b"").encode(),
             (lease.event_type or "").encode(),
             b"%d.%d" % (lease.generation, lease.attempt),
             to_text("att", attempt_id(lease.delivery_id, lease.fence)).encode(),
         ]
         if signer is not None:
-            values.append(signer.sign(text, timestamp, body).encode())
+            values.append(signer.sign(delivery_id, timestamp, body).encode())
         if destination.traced:
             values.append(b"" if call is None else call.header)
         return template.request(values, body, partial(_before_write, guard), _HEAD_POINT)
@@ -269,8 +269,8 @@ class WebhookHandler:
             lease.attempt,
             body,
         )
-        within_s = destination.settings.timeouts.total
-        return await ask_confirm(partial(confirm, sent), within_s, _log, f"destination {lease.destination}")
+        timeout_s = destination.settings.timeouts.total
+        return await ask_confirm(partial(confirm, sent), timeout_s, _log, f"destination {lease.destination}")
 
 
 async def _ignore_probe(destination_id: str, seq: int, delivered: bool) -> None:

@@ -97,22 +97,22 @@ def check_headers(headers: Mapping[str, str] | Iterable[tuple[str, str]]) -> Hea
     spaces and tabs, without leading or trailing whitespace. Sensitive headers must use a valid secret reference.
     """
     items = headers.items() if isinstance(headers, Mapping) else headers
-    found: list[tuple[str, str]] = []
-    seen: set[str] = set()
+    valid_headers: list[tuple[str, str]] = []
+    seen_names: set[str] = set()
     total = 0
     for name, value in items:
-        lower = _check_name(name)
-        if lower in seen:
-            raise _refused(f"the header {lower} is given twice")
-        seen.add(lower)
-        _check_value(lower, value)
+        lower_name = _check_name(name)
+        if lower_name in seen_names:
+            raise _invalid_header_error(f"the header {lower_name} is given twice")
+        seen_names.add(lower_name)
+        _check_value(lower_name, value)
         total += len(name) + len(value)
-        found.append((str(name), str(value)))
-        if len(found) > MAX_HEADERS:
-            raise _refused(f"a destination cannot have more than {MAX_HEADERS} headers")
+        valid_headers.append((str(name), str(value)))
+        if len(valid_headers) > MAX_HEADERS:
+            raise _invalid_header_error(f"a destination cannot have more than {MAX_HEADERS} headers")
     if total > MAX_TOTAL:
-        raise _refused(f"the headers are longer than {MAX_TOTAL} characters in total")
-    return tuple(found)
+        raise _invalid_header_error(f"the headers are longer than {MAX_TOTAL} characters in total")
+    return tuple(valid_headers)
 
 
 def is_header_value(raw: bytes) -> bool:
@@ -128,17 +128,17 @@ def resolve_headers(
     Raises :class:`SecretUnavailable` if a secret is unreadable or is not a valid header value (a newline would inject a
     second header). The error includes only the reference.
     """
-    wire: list[tuple[bytes, bytes]] = []
+    encoded: list[tuple[bytes, bytes]] = []
     for name, value in headers:
         if looks_like_ref(value):
             ref = parse_ref(value, "headers")
             raw = resolve(ref).reveal()
             if not is_header_value(raw):
                 raise SecretUnavailable(f"the secret {ref} is not usable as a header value", param="headers")
-            wire.append((name.encode("ascii"), raw))
+            encoded.append((name.encode("ascii"), raw))
         else:
-            wire.append((name.encode("ascii"), value.encode("ascii")))
-    return wire
+            encoded.append((name.encode("ascii"), value.encode("ascii")))
+    return encoded
 
 
 def redact(headers: Iterable[tuple[str | bytes, str | bytes]]) -> list[tuple[str, str]]:
@@ -146,16 +146,16 @@ def redact(headers: Iterable[tuple[str | bytes, str | bytes]]) -> list[tuple[str
 
     Configured secret references are shown, since they reveal nothing.
     """
-    shown: list[tuple[str, str]] = []
+    redacted: list[tuple[str, str]] = []
     for raw_name, raw_value in headers:
         name = raw_name.decode("latin-1") if isinstance(raw_name, bytes) else raw_name
         value = raw_value.decode("latin-1") if isinstance(raw_value, bytes) else raw_value
         # Bytes come from the network, where an "env:" prefix does not denote a reference.
-        hidden = is_sensitive(name) or looks_like_literal(value)
-        if hidden and isinstance(raw_value, str) and _is_ref(value):
-            hidden = False
-        shown.append((name, MASK if hidden else value))
-    return shown
+        is_hidden = is_sensitive(name) or looks_like_literal(value)
+        if is_hidden and isinstance(raw_value, str) and _is_ref(value):
+            is_hidden = False
+        redacted.append((name, MASK if is_hidden else value))
+    return redacted
 
 
 def _is_ref(value: str) -> bool:
@@ -168,24 +168,24 @@ def _is_ref(value: str) -> bool:
 
 def _check_name(name: object) -> str:
     if not isinstance(name, str):
-        raise _refused(f"a header name must be text, not {type(name).__name__}")
+        raise _invalid_header_error(f"a header name must be text, not {type(name).__name__}")
     if len(name) > MAX_NAME:
-        raise _refused(f"a header name is longer than {MAX_NAME} characters")
+        raise _invalid_header_error(f"a header name is longer than {MAX_NAME} characters")
     lower = name.lower()
     if not _TOKEN.fullmatch(name):
-        raise _refused("a header name must be letters, digits and ! # $ % & ' * + - . ^ _ ` | ~")
+        raise _invalid_header_error("a header name must be letters, digits and ! # $ % & ' * + - . ^ _ ` | ~")
     if is_reserved(name):
-        raise _refused(f"the header {received_name(name)} is reserved for redrive")
+        raise _invalid_header_error(f"the header {received_name(name)} is reserved for redrive")
     return lower
 
 
 def _check_value(name: str, value: object) -> None:
     if not isinstance(value, str):
-        raise _refused(f"the value of the header {name} must be text, not {type(value).__name__}")
+        raise _invalid_header_error(f"the value of the header {name} must be text, not {type(value).__name__}")
     if len(value) > MAX_VALUE:
-        raise _refused(f"the value of the header {name} is longer than {MAX_VALUE} characters")
+        raise _invalid_header_error(f"the value of the header {name} is longer than {MAX_VALUE} characters")
     if not _VALUE.fullmatch(value):
-        raise _refused(
+        raise _invalid_header_error(
             f"the value of the header {name} must be visible ASCII, without control characters and without "
             "white space at its ends"
         )
@@ -199,5 +199,5 @@ def _check_value(name: str, value: object) -> None:
         )
 
 
-def _refused(message: str) -> InvalidInput:
+def _invalid_header_error(message: str) -> InvalidInput:
     return InvalidInput(message, param="headers")

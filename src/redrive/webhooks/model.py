@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.times import iso
 from redrive.ledger.tx import Tx
@@ -45,7 +45,7 @@ class Destination:
     @property
     def removed(self) -> bool:
         """Whether the destination was removed. ``disabled_at`` and ``disabled_why`` then describe the removal."""
-        return registry.REMOVED in self.name
+        return destinations.REMOVED in self.name
 
     @property
     def etag(self) -> str:
@@ -76,7 +76,7 @@ def load(tx: Tx, row: DestinationRow) -> Destination:
         row.settings,
         url=row.url,
         scope=row.scope,
-        event_types=tuple(registry.filters_of(tx, row.destination_id)),
+        event_types=tuple(destinations.filters_of(tx, row.destination_id)),
     )
     return Destination(
         row.destination_id,
@@ -87,6 +87,6 @@ def load(tx: Tx, row: DestinationRow) -> Destination:
         row.disabled_at,
         row.disabled_why,
         row.created_at,
-        registry.receiver_duplicates(tx, row.destination_id),
+        destinations.receiver_duplicates(tx, row.destination_id),
         row.probe_seq,
     )

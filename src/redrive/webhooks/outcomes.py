@@ -56,21 +56,21 @@ MAX_EXCERPT = 2000
 
 _TOKEN = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
 _STATUS = re.compile(r"([0-9]{3})(?:-([0-9]{3}))?|([2-5])[xX]{2}")
-_OVERRIDES = (
+_OVERRIDE_KINDS = (
     OutcomeKind.DELIVERED,
     OutcomeKind.RETRYABLE,
     OutcomeKind.PERMANENT,
     OutcomeKind.UNKNOWN,
 )
 _RETRYABLE_4XX = frozenset((408, 409, 423, 425))
-_CREDENTIAL = frozenset((401, 403, 407))
-_UNSENT = {
+_CREDENTIAL_STATUSES = frozenset((401, 403, 407))
+_UNSENT_CATEGORIES = {
     Phase.DNS: Category.DNS,
     Phase.CONNECT: Category.CONNECT,
     Phase.PROXY: Category.PROXY,
     Phase.TLS: Category.TLS,
 }
-_NO_MEANING = (OutcomeKind.UNKNOWN, Category.BAD_RESPONSE)
+_UNRECOGNIZED_STATUS = (OutcomeKind.UNKNOWN, Category.BAD_RESPONSE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +110,7 @@ class OutcomeTable:
         overrides: dict[int, OutcomeKind] = {}
         for status, kind in self.overrides.items():
             _check_status(status, "overrides")
-            if kind not in _OVERRIDES:
+            if kind not in _OVERRIDE_KINDS:
                 raise InvalidInput("an override must be delivered, retryable, permanent or unknown", param="overrides")
             overrides[status] = OutcomeKind(kind)
         if overrides.get(self.duplicate_status or 0, OutcomeKind.DELIVERED) != OutcomeKind.DELIVERED:
@@ -124,7 +124,7 @@ class OutcomeTable:
         object.__setattr__(self, "overrides", overrides)
         object.__setattr__(self, "certificate", OutcomeKind(self.certificate))
         object.__setattr__(self, "_duplicate_name", self.duplicate_header.lower().encode("ascii"))
-        object.__setattr__(self, "_rows", tuple(self._row(status) for status in range(600)))
+        object.__setattr__(self, "_rows", tuple(self._outcome_for_status(status) for status in range(600)))
 
     @classmethod
     def build(
@@ -141,17 +141,17 @@ class OutcomeTable:
         ``overrides`` are statuses or ranges (``"404"``, ``"500-503"``, ``"4xx"``); the narrowest match applies.
         """
         items = acknowledge.split(",") if isinstance(acknowledge, str) else acknowledge
-        spans = [(_span(key, "overrides"), kind) for key, kind in (overrides or {}).items()]
-        spans.sort(key=lambda item: item[0][0] - item[0][1])
-        named: dict[int, OutcomeKind] = {}
-        for (low, high), kind in spans:
-            named.update(dict.fromkeys(range(low, high + 1), _kind(kind, "overrides")))
+        ranges = [(_parse_status_range(key, "overrides"), kind) for key, kind in (overrides or {}).items()]
+        ranges.sort(key=lambda item: item[0][0] - item[0][1])
+        kinds_by_status: dict[int, OutcomeKind] = {}
+        for (low, high), kind in ranges:
+            kinds_by_status.update(dict.fromkeys(range(low, high + 1), _parse_kind(kind, "overrides")))
         return cls(
-            tuple(_span(item, "acknowledge") for item in items),
+            tuple(_parse_status_range(item, "acknowledge") for item in items),
             duplicate_status,
-            named,
+            kinds_by_status,
             duplicate_header,
-            _kind(certificate, "certificate"),
+            _parse_kind(certificate, "certificate"),
         )
 
     def classify(self, observation: Observation, now_us: int, excerpt_cap: int = 0) -> Outcome:
@@ -164,38 +164,44 @@ class OutcomeTable:
             excerpt_cap: Characters of an unsuccessful response's body to keep, after redaction.
         """
         if isinstance(observation, TransportFailure):
-            return self._failure(observation)
+            return self._classify_failure(observation)
         status = observation.status
-        row = self._rows[status] if 0 <= status < 600 else Outcome(*_NO_MEANING, status=status)
-        said: bytes | None = None
-        duplicate = False
+        base_outcome = self._rows[status] if 0 <= status < 600 else Outcome(*_UNRECOGNIZED_STATUS, status=status)
+        retry_after: bytes | None = None
+        is_duplicate = False
         for name, value in observation.headers:
             if name == b"retry-after":
                 # Repeated fields form a list (RFC 9110, 5.3), which makes Retry-After malformed.
-                said = value if said is None else said + b", " + value
+                retry_after = value if retry_after is None else retry_after + b", " + value
             elif name == self._duplicate_name:
-                duplicate = duplicate or value.strip().lower() == b"true"
-        if row.kind is OutcomeKind.DELIVERED:
-            if not duplicate and not observation.truncated:
-                return row
-            return _replace(row, observation, duplicate=duplicate or row.flags != Flag.NONE)
-        wait = parse_retry_after(said, now_us) if row.kind is not OutcomeKind.PERMANENT else None
+                is_duplicate = is_duplicate or value.strip().lower() == b"true"
+        if base_outcome.kind is OutcomeKind.DELIVERED:
+            if not is_duplicate and not observation.truncated:
+                return base_outcome
+            return _with_response_details(
+                base_outcome, observation, duplicate=is_duplicate or base_outcome.flags != Flag.NONE
+            )
+        retry_after_us = (
+            parse_retry_after(retry_after, now_us) if base_outcome.kind is not OutcomeKind.PERMANENT else None
+        )
         text = excerpt(observation.body, excerpt_cap) if excerpt_cap > 0 else None
-        return _replace(row, observation, duplicate=duplicate, retry_after_us=wait, text=text)
+        return _with_response_details(
+            base_outcome, observation, duplicate=is_duplicate, retry_after_us=retry_after_us, text=text
+        )
 
-    def _row(self, status: int) -> Outcome:
-        kind, category = self._meaning(status)
+    def _outcome_for_status(self, status: int) -> Outcome:
+        kind, category = self._classify_status(status)
         flags = Flag.NONE
         if status == self.duplicate_status:
             category, flags = Category.RECEIVER_DUPLICATE, Flag.RECEIVER_DUPLICATE
-        gone = status == 410 and kind is OutcomeKind.PERMANENT and status not in self.overrides
-        return Outcome(kind, category, status=status, flags=flags, disable_destination=gone)
+        is_gone = status == 410 and kind is OutcomeKind.PERMANENT and status not in self.overrides
+        return Outcome(kind, category, status=status, flags=flags, disable_destination=is_gone)
 
-    def _meaning(self, status: int) -> tuple[OutcomeKind, Category]:
+    def _classify_status(self, status: int) -> tuple[OutcomeKind, Category]:
         override = self.overrides.get(status)
         if override is OutcomeKind.DELIVERED or (override is None and self._acknowledges(status)):
             return OutcomeKind.DELIVERED, Category.OK
-        default = _default(status)
+        default = _default_classification(status)
         return default if override is None else (override, default[1])
 
     def _acknowledges(self, status: int) -> bool:
@@ -203,7 +209,7 @@ class OutcomeTable:
             return True
         return any(low <= status <= high for low, high in self.acknowledge)
 
-    def _failure(self, failure: TransportFailure) -> Outcome:
+    def _classify_failure(self, failure: TransportFailure) -> Outcome:
         fault = failure.fault
         if failure.sent:
             category = Category.CONNECTION_LOST
@@ -221,17 +227,17 @@ class OutcomeTable:
         if fault is Fault.TIMEOUT:
             return Outcome(OutcomeKind.RETRYABLE, Category.TIMEOUT_UNSENT)
         # An unsent failure in SEND or HEAD means that the connection closed before the first write.
-        return Outcome(OutcomeKind.RETRYABLE, _UNSENT.get(failure.phase, Category.CONNECT))
+        return Outcome(OutcomeKind.RETRYABLE, _UNSENT_CATEGORIES.get(failure.phase, Category.CONNECT))
 
 
-def _default(status: int) -> tuple[OutcomeKind, Category]:
+def _default_classification(status: int) -> tuple[OutcomeKind, Category]:
     if status in GATEWAY_STATUSES:
         return OutcomeKind.UNKNOWN, Category.HTTP_GATEWAY
     if status == 429:
         return OutcomeKind.RETRYABLE, Category.HTTP_429
     if status == 410:
         return OutcomeKind.PERMANENT, Category.GONE
-    if status in _CREDENTIAL:
+    if status in _CREDENTIAL_STATUSES:
         return OutcomeKind.RETRYABLE, Category.CREDENTIAL_REFUSED
     if 300 <= status < 400:
         return OutcomeKind.PERMANENT, Category.HTTP_3XX
@@ -241,26 +247,28 @@ def _default(status: int) -> tuple[OutcomeKind, Category]:
     if 500 <= status < 600:
         return OutcomeKind.RETRYABLE, Category.HTTP_5XX
     # A 2xx status outside `acknowledge`, or an invalid final status.
-    return _NO_MEANING
+    return _UNRECOGNIZED_STATUS
 
 
-def _replace(
-    row: Outcome,
+def _with_response_details(
+    base_outcome: Outcome,
     response: Response,
     *,
     duplicate: bool,
     retry_after_us: int | None = None,
     text: str | None = None,
 ) -> Outcome:
-    flags = row.flags
-    category = row.category
+    flags = base_outcome.flags
+    category = base_outcome.category
     if duplicate:
         flags |= Flag.RECEIVER_DUPLICATE
-        if row.kind is OutcomeKind.DELIVERED:
+        if base_outcome.kind is OutcomeKind.DELIVERED:
             category = Category.RECEIVER_DUPLICATE
     if response.truncated:
         flags |= Flag.RESPONSE_TRUNCATED
-    return Outcome(row.kind, category, response.status, retry_after_us, flags, text, row.disable_destination)
+    return Outcome(
+        base_outcome.kind, category, response.status, retry_after_us, flags, text, base_outcome.disable_destination
+    )
 
 
 def _check_status(status: object, param: str) -> None:
@@ -268,7 +276,7 @@ def _check_status(status: object, param: str) -> None:
         raise InvalidInput("a status must be 200 to 599", param=param)
 
 
-def _span(item: int | str, param: str) -> tuple[int, int]:
+def _parse_status_range(item: int | str, param: str) -> tuple[int, int]:
     if isinstance(item, int):
         _check_status(item, param)
         return item, item
@@ -290,7 +298,7 @@ def _span(item: int | str, param: str) -> tuple[int, int]:
     return first, last
 
 
-def _kind(text: str, param: str) -> OutcomeKind:
+def _parse_kind(text: str, param: str) -> OutcomeKind:
     try:
         return OutcomeKind(text)
     except ValueError:

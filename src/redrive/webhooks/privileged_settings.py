@@ -13,12 +13,12 @@ from redrive.domain.actor import Role, role_of, sees_all
 from redrive.errors import Forbidden
 from redrive.webhooks.settings import DestinationSettings
 
-_TRUSTED: Final = (
+_ADMIN_ONLY_SETTINGS: Final = (
     *("secrets", "headers", "ca_file", "client_cert_file", "client_key_file"),
     *("proxy", "proxy_authorization", "confirm", "allow_http", "credential_scope"),
 )
 """Settings that refer to server files or variables, weaken transport security, or affect other tenants."""
-_SENT: Final = ("headers", "client_cert_file", "proxy_authorization")
+_CREDENTIAL_SETTINGS: Final = ("headers", "client_cert_file", "proxy_authorization")
 """Privileged settings whose values are sent with requests."""
 
 
@@ -31,10 +31,10 @@ def permit_settings(actor: str, old: DestinationSettings, new: DestinationSettin
     """Raise :class:`Forbidden`, with the setting as ``param``, if the actor may not make this change."""
     if may_set_all(actor):
         return
-    for name in _TRUSTED:
+    for name in _ADMIN_ONLY_SETTINGS:
         if getattr(new, name) != getattr(old, name):
             raise Forbidden(f"only an admin of all tenants may set {name}", param=name)
-    if new.url != old.url and any(getattr(old, name) for name in _SENT):
+    if new.url != old.url and any(getattr(old, name) for name in _CREDENTIAL_SETTINGS):
         raise Forbidden(
             "only an admin of all tenants may change the URL of a destination with custom headers or credentials",
             param="url",

@@ -96,13 +96,18 @@ def test(
         ledger.transact_sync(lambda tx, now: append_audit(tx, now, actor, TESTED, target, reason, None, after))
 
     try:
-        tried = send(ledger, guard, destination, lease)
+        probe_result = send(ledger, guard, destination, lease)
     except RedriveError as exc:
         record(ok=False, status=None, error=exc.code)
         raise
-    end = tried.outcome
-    record(ok=tried.delivered, status=end.status, category=end.category.value, duration_us=tried.duration_us)
-    return tried
+    outcome = probe_result.outcome
+    record(
+        ok=probe_result.delivered,
+        status=outcome.status,
+        category=outcome.category.value,
+        duration_us=probe_result.duration_us,
+    )
+    return probe_result
 
 
 def send(ledger: Ledger, guard: AddressPolicy, destination: Destination, lease: Lease | None = None) -> ProbeResult:
@@ -117,16 +122,16 @@ def send(ledger: Ledger, guard: AddressPolicy, destination: Destination, lease: 
 
 
 async def _exchange(catalog: DestinationCache, lease: Lease, compiled: CompiledDestination) -> ProbeResult:
-    async def gone(destination_id: str) -> None:
+    async def ignore_gone(destination_id: str) -> None:
         """Ignore 410 Gone: a test never disables a destination."""
 
     sender = Sender()
     try:
-        handler = WebhookHandler(catalog, sender, {}, gone)
+        handler = WebhookHandler(catalog, sender, {}, ignore_gone)
         request = handler.request(lease, compiled, lease.payload, _NoLease())
-        begun = time.monotonic()
+        started_at = time.monotonic()
         observation = await sender.send(request)
-        duration_us = int((time.monotonic() - begun) * 1e6)
+        duration_us = int((time.monotonic() - started_at) * 1e6)
     finally:
         await sender.close()
     return ProbeResult(observation, compiled.table.classify(observation, time.time_ns() // 1000, 0), duration_us)
@@ -134,7 +139,7 @@ async def _exchange(catalog: DestinationCache, lease: Lease, compiled: CompiledD
 
 def new_lease(destination: Destination) -> Lease:
     """Build an in-memory lease with random IDs, so that the receiver does not treat the test as a duplicate."""
-    now, body = time.time_ns() // 1000, _body()
+    now, body = time.time_ns() // 1000, _test_body()
     return Lease(
         seq=0,
         delivery_id=secrets.token_bytes(16),
@@ -162,6 +167,6 @@ def new_lease(destination: Destination) -> Lease:
     )
 
 
-def _body() -> bytes:
+def _test_body() -> bytes:
     data = {"message": "This is a test event from redrive. No action is required."}
     return json.dumps({"type": EVENT_TYPE, "timestamp": iso(time.time_ns() // 1000), "data": data}).encode()

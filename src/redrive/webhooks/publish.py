@@ -52,7 +52,7 @@ def prepare(event: Event, max_payload_bytes: int) -> EventToInsert:
     """Validate and encode an event without accessing the ledger."""
     names = (event.event_type, event.tenant, event.scope)
     if all(type(name) is str or name is None for name in names):
-        _check_known_names(*names)
+        _check_names_cached(*names)
     else:
         _check_names(*names)
     content_type = event.content_type
@@ -93,7 +93,7 @@ def _check_names(event_type: object, tenant: object, scope: object) -> None:
         check_label(scope, "scope")
 
 
-_check_known_names = lru_cache(maxsize=16_384)(_check_names)
+_check_names_cached = lru_cache(maxsize=16_384)(_check_names)
 """Cached validation, since most events use the same few names. Only valid strings are cached."""
 
 
@@ -125,8 +125,8 @@ def is_json_type(text: object) -> bool:
         or "/" not in text
     ):
         raise InvalidInput("the content type must be a media type such as application/json", param="content_type")
-    media = text.partition(";")[0].strip().lower()
-    return media == _JSON[0] or media.endswith(_JSON[1])
+    media_type = text.partition(";")[0].strip().lower()
+    return media_type == _JSON[0] or media_type.endswith(_JSON[1])
 
 
 def fan_out_of(tx: Tx, event: EventToInsert, fan_out: FanOut) -> list[NewDelivery]:

@@ -16,7 +16,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.limits import destination_state, pauses
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql, steady
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
@@ -46,9 +46,9 @@ def preview(tx: Tx, destination_id: str) -> RemovalImpact:
 
 def mark(tx: Tx, now: int, row: DestinationRow, actor: str, reason: str) -> None:
     """Stop fan-out to a locked destination, and free its name."""
-    name = registry.remove(tx, now, row, reason)
+    new_name = destinations.remove(tx, now, row, reason)
     destination_state.close_breaker(tx, now, row.destination_id)
-    before, after = (json.dumps({"name": one}) for one in (row.name, name))
+    before, after = (json.dumps({"name": audited_name}) for audited_name in (row.name, new_name))
     append_audit(tx, now, actor, "destination.remove", row.destination_id, reason, before, after)
 
 
@@ -89,17 +89,17 @@ def cancel_pending(
 
 def finish(ledger: Ledger, actor: str, stop: threading.Event | None) -> int:
     """Cancel the deliveries left by an interrupted removal or a concurrent publish, and return the count."""
-    recently = ledger.estimate() - DAY
+    recent_since = ledger.estimate() - DAY
 
     def unfinished(tx: Tx) -> list[DestinationRow]:
         # Workers hold such deliveries instead of sending them, so older removals need no scan of their history.
-        removed = [row for row in registry.listed(tx, None) if row.removed]
-        held = registry.held_destinations(tx) if removed else set()
+        removed = [row for row in destinations.listed(tx, None) if row.removed]
+        held = destinations.held_destinations(tx) if removed else set()
         return [
             row
             for row in removed
             if row.destination_id in held
-            or (row.updated_at > recently and registry.has_waiting(tx, row.destination_id))
+            or (row.updated_at > recent_since and destinations.has_waiting(tx, row.destination_id))
         ]
 
     rows = ledger.read_sync(unfinished)

@@ -19,8 +19,8 @@ from redrive.domain.payload import MAX_LOCATION, MAX_SCHEMA_BYTES, parse_json_by
 from redrive.errors import InvalidInput, PayloadInvalid
 
 DIALECT = "https://json-schema.org/draft/2020-12/schema"
-_PLAIN = re.compile(r"[A-Za-z_][A-Za-z0-9_-]*")
-_NAMES = ("properties", "dependentSchemas", "dependentRequired")
+_SIMPLE_KEY = re.compile(r"[A-Za-z_][A-Za-z0-9_-]*")
+_NAME_KEYWORDS = ("properties", "dependentSchemas", "dependentRequired")
 _PROBES: tuple[object, ...] = (None, True, 0, "", [], {}, [[]], {"a": {}})
 # Raised by validation itself, for example on float(10**400), infinite recursion or an oversized pattern.
 _UNCHECKABLE = (ArithmeticError, RecursionError, ValueError)
@@ -47,14 +47,14 @@ class CompiledSchema:
         try:
             Draft202012Validator.check_schema(schema)
         except SchemaError as error:
-            where = "/".join(str(part) for part in list(error.absolute_path)[:12])
-            _refuse(f"the schema is not a Draft 2020-12 schema, at /{where[:100]}: {error.validator}")
+            error_path = "/".join(str(part) for part in list(error.absolute_path)[:12])
+            _refuse(f"the schema is not a Draft 2020-12 schema, at /{error_path[:100]}: {error.validator}")
         except _UNCHECKABLE:
             _refuse("the schema cannot be checked")
         resource: Resource[Any] = DRAFT202012.create_resource(schema)
         registry: Registry[Any] = Registry()
         try:
-            self._known = frozenset(_names(resource, registry))
+            self._known = frozenset(_property_names(resource, registry))
         except Unresolvable:
             _refuse(
                 "the schema has an external or unresolvable reference",
@@ -88,20 +88,20 @@ class CompiledSchema:
         return self._location(error, value)
 
     def _location(self, error: ValidationError, value: object) -> str:
-        shown = "$"
+        path = "$"
         for part in list(error.absolute_path)[:12]:
-            shown += f"[{part}]" if isinstance(part, int) else self._key(part)
-        text = f"{shown}: {error.validator}"
+            path += f"[{part}]" if isinstance(part, int) else self._format_key(part)
+        text = f"{path}: {error.validator}"
         if error.validator == "required" and isinstance(error.instance, dict):
-            wanted: Any = error.validator_value
-            missing = [name for name in wanted if name not in error.instance]
+            required_names: Any = error.validator_value
+            missing = [name for name in required_names if name not in error.instance]
             text += f" ({missing[0]})" if missing and missing[0] in self._known else ""
         return text[:MAX_LOCATION]
 
-    def _key(self, key: str) -> str:
+    def _format_key(self, key: str) -> str:
         if key not in self._known:
             return ".*"
-        return f".{key}" if _PLAIN.fullmatch(key) else f"[{json.dumps(key)}]"
+        return f".{key}" if _SIMPLE_KEY.fullmatch(key) else f"[{json.dumps(key)}]"
 
 
 def _load(schema: Mapping[str, Any] | bool | str | bytes) -> Mapping[str, Any] | bool:
@@ -124,7 +124,7 @@ def _load(schema: Mapping[str, Any] | bool | str | bytes) -> Mapping[str, Any] |
     return value
 
 
-def _names(resource: Resource[Any], registry: Registry[Any]) -> Iterator[str]:
+def _property_names(resource: Resource[Any], registry: Registry[Any]) -> Iterator[str]:
     """Yield every property name in the schema, checking its references and patterns along the way."""
     resolver = registry.resolver_with_root(resource)
     pending = [(resource, resolver)]
@@ -140,11 +140,11 @@ def _names(resource: Resource[Any], registry: Registry[Any]) -> Iterator[str]:
             for pattern in contents.get("patternProperties", ()):
                 re.compile(pattern)
             yield from contents.get("required", ())
-            for keyword in _NAMES:
+            for keyword in _NAME_KEYWORDS:
                 yield from contents.get(keyword, ())
-            for needed in contents.get("dependentRequired", {}).values():
-                yield from needed
-        pending.extend((sub, scope.in_subresource(sub)) for sub in current.subresources())
+            for required_names in contents.get("dependentRequired", {}).values():
+                yield from required_names
+        pending.extend((subresource, scope.in_subresource(subresource)) for subresource in current.subresources())
 
 
 def _refuse(message: str, hint: str | None = None) -> NoReturn:

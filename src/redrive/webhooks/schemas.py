@@ -52,8 +52,8 @@ class Schemas:
     def refuse_invalid(self, events: Iterable[EventToInsert]) -> None:
         """Raise :class:`PayloadInvalid` for the first event whose payload does not match its schema."""
         for event in events:
-            where = self.check(event.event_type, event.payload)
-            if where is not None:
+            error_location = self.check(event.event_type, event.payload)
+            if error_location is not None:
                 raise PayloadInvalid(
-                    f"the payload does not match the schema of {event.event_type}, at {where}", param="payload"
+                    f"the payload does not match the schema of {event.event_type}, at {error_location}", param="payload"
                 )

@@ -9,7 +9,7 @@ from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.checks import CheckResult, warning
 from redrive.ledger.statements import ledger_now
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tables.secret_expiry import expired_at, rotation_hint
 from redrive.ledger.tx import Tx
@@ -18,7 +18,7 @@ from redrive.webhooks.secrets import Secret, SecretUnavailable, looks_like_ref, 
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.signing import Signer
 
-_LISTED: Final = 5
+_MAX_LISTED: Final = 5
 """Maximum number of destinations that a finding names."""
 
 
@@ -32,7 +32,7 @@ def refuse_malformed_secrets(settings: DestinationSettings, previous: Destinatio
     """
     unchanged = set() if previous is None else set(_references(previous))
     for param, ref in _references(settings):
-        if (param, ref) in unchanged or (secret := _read(ref)) is None:
+        if (param, ref) in unchanged or (secret := _read_secret(ref)) is None:
             continue
         if param == "secrets":
             try:
@@ -56,7 +56,7 @@ def _references(settings: DestinationSettings) -> Iterator[tuple[str, str]]:
         yield "proxy_authorization", settings.proxy_authorization
 
 
-def _read(text: str) -> Secret | None:
+def _read_secret(text: str) -> Secret | None:
     """Return a reference's value, or None if this host has none. An empty variable counts as unset."""
     ref = parse_ref(text)
     try:
@@ -72,12 +72,12 @@ def check_expiry(ledger: Ledger) -> list[CheckResult]:
 
     def query(tx: Tx) -> list[DestinationRow]:
         now = ledger_now(tx, estimate)
-        return [row for row in registry.listed(tx, None) if not row.removed and expired_at(row, now) is not None]
+        return [row for row in destinations.listed(tx, None) if not row.removed and expired_at(row, now) is not None]
 
     expired = ledger.read_sync(query)
     if not expired:
         return []
-    names = ", ".join(f"{row.name} (tenant {row.tenant})" for row in expired[:_LISTED])
-    more = f" and {len(expired) - _LISTED:,} more" if len(expired) > _LISTED else ""
-    problem = f"deliveries are deferred because every secret has expired: {names}{more}"
+    names = ", ".join(f"{row.name} (tenant {row.tenant})" for row in expired[:_MAX_LISTED])
+    more_text = f" and {len(expired) - _MAX_LISTED:,} more" if len(expired) > _MAX_LISTED else ""
+    problem = f"deliveries are deferred because every secret has expired: {names}{more_text}"
     return [warning("signing secrets", problem, rotation_hint(expired[0].tenant, expired[0].name))]

@@ -117,9 +117,9 @@ def resolve(ref: SecretRef, environ: Mapping[str, str] | None = None) -> Secret:
     """
     value = read_value(ref, environ)
     if not value:
-        raise _unavailable(ref, "is empty")
+        raise _unavailable_error(ref, "is empty")
     if len(value) > MAX_SECRET_BYTES:
-        raise _unavailable(ref, f"is longer than {MAX_SECRET_BYTES} bytes")
+        raise _unavailable_error(ref, f"is longer than {MAX_SECRET_BYTES} bytes")
     return Secret(value)
 
 
@@ -132,10 +132,10 @@ def read_value(ref: SecretRef, environ: Mapping[str, str] | None = None) -> byte
     if ref.kind == "env":
         text = (os.environ if environ is None else environ).get(ref.name)
         if text is None:
-            raise _unavailable(ref, "is not set")
+            raise _unavailable_error(ref, "is not set")
         value = text.encode("utf-8", "surrogateescape")
     else:
-        value = as_utf8(_read(ref))
+        value = as_utf8(_read_file(ref))
     return value.strip(b" \t\r\n")
 
 
@@ -163,35 +163,35 @@ class SecretCache:
     def resolve(self, ref: SecretRef) -> Secret:
         """Return the secret, rereading it after the TTL. Raises :class:`SecretUnavailable` if it is unreadable."""
         now = self._clock()
-        held = self._held.get(ref)
-        if held is not None and now < held[0]:
-            return held[1]
+        cached = self._held.get(ref)
+        if cached is not None and now < cached[0]:
+            return cached[1]
         self._held.pop(ref, None)
-        fresh = resolve(ref, self._environ)
-        if held is not None and held[1] == fresh:
-            fresh = held[1]
+        secret = resolve(ref, self._environ)
+        if cached is not None and cached[1] == secret:
+            secret = cached[1]
         if len(self._held) >= _MAX_CACHED:
             self._held.clear()
-        self._held[ref] = (now + self._ttl_s, fresh)
-        return fresh
+        self._held[ref] = (now + self._ttl_s, secret)
+        return secret
 
 
-def _read(ref: SecretRef) -> bytes:
+def _read_file(ref: SecretRef) -> bytes:
     try:
         descriptor = os.open(ref.name, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC | os.O_NOCTTY)
     except OSError as error:
-        raise _unavailable(ref, f"cannot be read ({errno.errorcode.get(error.errno or 0, 'error')})") from None
+        raise _unavailable_error(ref, f"cannot be read ({errno.errorcode.get(error.errno or 0, 'error')})") from None
     try:
         if not stat.S_ISREG(os.fstat(descriptor).st_mode):
-            raise _unavailable(ref, "is not a regular file")
+            raise _unavailable_error(ref, "is not a regular file")
         # Read past the limit to allow for a line ending and to detect an oversized file.
         with os.fdopen(descriptor, "rb", closefd=False) as file:
             return file.read(MAX_SECRET_BYTES + 3)
     except OSError as error:
-        raise _unavailable(ref, f"cannot be read ({errno.errorcode.get(error.errno or 0, 'error')})") from None
+        raise _unavailable_error(ref, f"cannot be read ({errno.errorcode.get(error.errno or 0, 'error')})") from None
     finally:
         os.close(descriptor)
 
 
-def _unavailable(ref: SecretRef, why: str) -> SecretUnavailable:
-    return SecretUnavailable(f"the secret {ref} {why}", param="secret")
+def _unavailable_error(ref: SecretRef, problem: str) -> SecretUnavailable:
+    return SecretUnavailable(f"the secret {ref} {problem}", param="secret")

@@ -188,10 +188,10 @@ class DestinationSettings:
     def from_json(cls, text: str, *, url: str, scope: str | None, event_types: tuple[str, ...]) -> Self:
         """Load settings stored by :meth:`to_json`."""
         data: dict[str, Any] = json.loads(text)
-        known = {f.name for f in fields(cls)}
-        unknown = sorted(set(data) - known)
-        if unknown:
-            raise InvalidInput(f"a stored destination has settings that this version does not support: {unknown}")
+        field_names = {settings_field.name for settings_field in fields(cls)}
+        unknown_names = sorted(set(data) - field_names)
+        if unknown_names:
+            raise InvalidInput(f"a stored destination has settings that this version does not support: {unknown_names}")
         data["policy"] = Policy.from_spec(json.dumps(data["policy"]))
         data["timeouts"] = Timeouts(**data["timeouts"])
         # Older versions allowed names that some receivers confuse with reserved headers, such as Webhook_Id.

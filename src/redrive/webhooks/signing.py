@@ -39,11 +39,11 @@ TOLERANCE_S = 300
 
 _MAX_TIMESTAMP = 253_402_300_799  # the year 9999; epochs in milliseconds are beyond it
 _MAX_SIGNATURES = 32
-_ID = re.compile(r"[!-\-/-~]{1,255}")  # visible ASCII without the full stop
+_ID_PATTERN = re.compile(r"[!-\-/-~]{1,255}")  # visible ASCII without the full stop
 _DIGITS = re.compile(r"[0-9]{1,12}")
-_PREFIXED = tuple(prefix.encode() for prefix in (HMAC_PREFIX, PRIVATE_PREFIX, PUBLIC_PREFIX))
+_PREFIX_BYTES = tuple(prefix.encode() for prefix in (HMAC_PREFIX, PRIVATE_PREFIX, PUBLIC_PREFIX))
 HEADERS = ("webhook-id", "webhook-timestamp", "webhook-signature")
-_CLOCK = "if the request was just sent, check the clocks of the sender and this host"
+_CLOCK_HINT = "if the request was just sent, check the clocks of the sender and this host"
 
 Reason = Literal[
     "missing_header",
@@ -89,8 +89,8 @@ class Signer:
     def __init__(self, newest_first: Sequence[Secret | str], endpoint_id: str | None = None) -> None:
         if not 1 <= len(newest_first) <= MAX_SECRETS:
             raise InvalidInput(f"a signer requires 1 to {MAX_SECRETS} secrets", param="secret")
-        endpoint = None if endpoint_id is None else _endpoint(endpoint_id)
-        self._signs = [_signature_maker(_text(secret), endpoint) for secret in newest_first]
+        endpoint = None if endpoint_id is None else _endpoint_prefix(endpoint_id)
+        self._signs = [_signature_maker(_secret_text(secret), endpoint) for secret in newest_first]
 
     def sign(self, webhook_id: str, timestamp: int, body: bytes) -> str:
         """Return the value of the ``webhook-signature`` header.
@@ -101,15 +101,15 @@ class Signer:
         # Check the exact type: bool is a subclass of int, and converting a datetime depends on its time zone.
         if type(timestamp) is not int or not 0 <= timestamp <= _MAX_TIMESTAMP:
             raise InvalidInput("the timestamp must be Unix time in whole seconds", param="timestamp")
-        if type(webhook_id) is not str or not _ID.fullmatch(webhook_id):
+        if type(webhook_id) is not str or not _ID_PATTERN.fullmatch(webhook_id):
             raise InvalidInput("a webhook ID must be visible ASCII without dots", param="webhook_id")
         if type(body) is not bytes:
             raise InvalidInput("the body must be bytes, exactly as they are sent", param="body")
-        signed = b"%b.%d.%b" % (webhook_id.encode("ascii"), timestamp, body)
-        signs = self._signs
-        if len(signs) == 1:
-            return signs[0](signed)
-        return " ".join([sign(signed) for sign in signs])
+        signed_content = b"%b.%d.%b" % (webhook_id.encode("ascii"), timestamp, body)
+        sign_functions = self._signs
+        if len(sign_functions) == 1:
+            return sign_functions[0](signed_content)
+        return " ".join([sign(signed_content) for sign in sign_functions])
 
     def __repr__(self) -> str:
         return f"Signer({len(self._signs)} secrets)"
@@ -140,18 +140,18 @@ def verify(
         SignatureInvalid: Verification failed.
         InvalidInput: A key or the endpoint ID is invalid.
     """
-    wanted = [keys] if isinstance(keys, (Secret, str)) else list(keys)
-    endpoint = None if endpoint_id is None else _endpoint(endpoint_id)
-    verifiers = [_verifier(_text(key), endpoint) for key in wanted]
+    key_list = [keys] if isinstance(keys, (Secret, str)) else list(keys)
+    endpoint = None if endpoint_id is None else _endpoint_prefix(endpoint_id)
+    verifiers = [_verifier(_secret_text(key), endpoint) for key in key_list]
     if not verifiers:
         raise InvalidInput("no key to verify with", param="secret")
-    lower = {name.lower(): value for name, value in headers.items()}
-    webhook_id, timestamp, signature = (lower.get(name, "") for name in HEADERS)
+    lower_headers = {name.lower(): value for name, value in headers.items()}
+    webhook_id, timestamp, signature = (lower_headers.get(name, "") for name in HEADERS)
     if not (webhook_id and timestamp and signature):
-        missing = " and no ".join(name for name in HEADERS if not lower.get(name))
+        missing = " and no ".join(name for name in HEADERS if not lower_headers.get(name))
         raise SignatureInvalid("missing_header", f"the request has no {missing}")
     # A dot in the ID would let the signed content be split into a different ID, timestamp and body.
-    if not _ID.fullmatch(webhook_id):
+    if not _ID_PATTERN.fullmatch(webhook_id):
         raise SignatureInvalid("malformed_id", "webhook-id must be visible ASCII without dots")
     if not _DIGITS.fullmatch(timestamp):
         raise SignatureInvalid("malformed_timestamp", "webhook-timestamp is not Unix time in seconds")
@@ -159,19 +159,19 @@ def verify(
     age = now - int(timestamp)
     if not age <= tolerance_s:
         raise SignatureInvalid(
-            "too_old", f"webhook-timestamp is {age:.0f} s old; the tolerance is {tolerance_s} s", hint=_CLOCK
+            "too_old", f"webhook-timestamp is {age:.0f} s old; the tolerance is {tolerance_s} s", hint=_CLOCK_HINT
         )
     if not age >= -tolerance_s:
         raise SignatureInvalid(
-            "too_new", f"webhook-timestamp is {-age:.0f} s ahead; the tolerance is {tolerance_s} s", hint=_CLOCK
+            "too_new", f"webhook-timestamp is {-age:.0f} s ahead; the tolerance is {tolerance_s} s", hint=_CLOCK_HINT
         )
-    offered = signature.split(" ")
-    if len(offered) > _MAX_SIGNATURES or not signature.isascii():
+    signatures = signature.split(" ")
+    if len(signatures) > _MAX_SIGNATURES or not signature.isascii():
         raise SignatureInvalid("malformed_signature", "webhook-signature is not a list of signatures")
-    signed = b"%b.%b.%b" % (webhook_id.encode("ascii"), timestamp.encode("ascii"), body)
+    signed_content = b"%b.%b.%b" % (webhook_id.encode("ascii"), timestamp.encode("ascii"), body)
     matched = False
     for check in verifiers:
-        matched |= check(signed, offered)
+        matched |= check(signed_content, signatures)
     if not matched:
         raise SignatureInvalid("no_match", "no signature matches")
 
@@ -192,15 +192,15 @@ def generate_keypair() -> tuple[str, str]:
 
 def public_key(secret: Secret | str) -> str:
     """Return the ``whpk_`` public key of a ``whsk_`` private key. Raises :class:`InvalidInput` for other input."""
-    text = _text(secret)
+    text = _secret_text(secret)
     if not text.startswith(PRIVATE_PREFIX):
         _refuse("only a whsk_ key has a public key")
     return PUBLIC_PREFIX + _b64(_private_key(text).public_key().public_bytes_raw())
 
 
-def _endpoint(endpoint_id: str) -> bytes:
+def _endpoint_prefix(endpoint_id: str) -> bytes:
     """Encode an endpoint ID as the prefix of the signed content."""
-    if not _ID.fullmatch(endpoint_id):
+    if not _ID_PATTERN.fullmatch(endpoint_id):
         raise InvalidInput("an endpoint ID must be visible ASCII without dots", param="endpoint_id")
     return endpoint_id.encode("ascii") + b"."
 
@@ -213,22 +213,22 @@ def _signature_maker(text: str, endpoint: bytes | None) -> Callable[[bytes], str
         # reacquiring it from a busy writer thread costs several times as much as the hash.
         inner, outer = (hashlib.sha256(bytes(b ^ pad for b in key.ljust(64, b"\0"))) for pad in (0x36, 0x5C))
 
-        def v1(signed: bytes) -> str:
-            message = inner.copy()
-            message.update(signed)
-            code = outer.copy()
-            code.update(message.digest())
-            return "v1," + encode(code.digest(), newline=False).decode("ascii")
+        def v1(signed_content: bytes) -> str:
+            inner_hash = inner.copy()
+            inner_hash.update(signed_content)
+            outer_hash = outer.copy()
+            outer_hash.update(inner_hash.digest())
+            return "v1," + encode(outer_hash.digest(), newline=False).decode("ascii")
 
         return v1
     if text.startswith(PRIVATE_PREFIX):
         sign = _private_key(text).sign
 
-        def v1a(signed: bytes) -> str:
-            made = "v1a," + _b64(sign(signed))
+        def v1a(signed_content: bytes) -> str:
+            signature = "v1a," + _b64(sign(signed_content))
             if endpoint is not None:
-                made += " v2a," + _b64(sign(hashlib.sha256(endpoint + signed).digest()))
-            return made
+                signature += " v2a," + _b64(sign(hashlib.sha256(endpoint + signed_content).digest()))
+            return signature
 
         return v1a
     if text.startswith(PUBLIC_PREFIX):
@@ -238,13 +238,13 @@ def _signature_maker(text: str, endpoint: bytes | None) -> Callable[[bytes], str
 
 def _verifier(text: str, endpoint: bytes | None) -> Callable[[bytes, Sequence[str]], bool]:
     if text.startswith(HMAC_PREFIX):
-        make = _signature_maker(text, None)
+        sign = _signature_maker(text, None)
 
-        def v1(signed: bytes, offered: Sequence[str]) -> bool:
-            expected = make(signed).encode("ascii")
+        def v1(signed_content: bytes, signatures: Sequence[str]) -> bool:
+            expected = sign(signed_content).encode("ascii")
             matched = False
-            for one in offered:
-                matched |= hmac.compare_digest(expected, one.encode("ascii"))
+            for signature in signatures:
+                matched |= hmac.compare_digest(expected, signature.encode("ascii"))
             return matched
 
         return v1
@@ -254,16 +254,16 @@ def _verifier(text: str, endpoint: bytes | None) -> Callable[[bytes, Sequence[st
 
     key = _private_key(text).public_key() if text.startswith(PRIVATE_PREFIX) else _public_key(text)
 
-    def by_public_key(signed: bytes, offered: Sequence[str]) -> bool:
-        wanted = "v1a"
+    def by_public_key(signed_content: bytes, signatures: Sequence[str]) -> bool:
+        expected_version = "v1a"
         if endpoint is not None:
-            wanted, signed = "v2a", hashlib.sha256(endpoint + signed).digest()
-        for one in offered:
-            version, _, encoded = one.partition(",")
-            if version != wanted:
+            expected_version, signed_content = "v2a", hashlib.sha256(endpoint + signed_content).digest()
+        for signature in signatures:
+            version, _, encoded = signature.partition(",")
+            if version != expected_version:
                 continue
             try:
-                key.verify(b64decode(encoded, validate=True), signed)
+                key.verify(b64decode(encoded, validate=True), signed_content)
             except (InvalidSignature, Base64Error):
                 continue
             return True
@@ -273,7 +273,7 @@ def _verifier(text: str, endpoint: bytes | None) -> Callable[[bytes, Sequence[st
 
 
 def _hmac_key(text: str) -> bytes:
-    key = _decode(text.removeprefix(HMAC_PREFIX))
+    key = _decode_key(text.removeprefix(HMAC_PREFIX))
     if not MIN_KEY_BYTES <= len(key) <= MAX_KEY_BYTES:
         _refuse(f"a whsec_ secret must be {MIN_KEY_BYTES} to {MAX_KEY_BYTES} bytes, not {len(key)}")
     return key
@@ -282,7 +282,7 @@ def _hmac_key(text: str) -> bytes:
 def _private_key(text: str) -> Ed25519PrivateKey:
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-    raw = _decode(text.removeprefix(PRIVATE_PREFIX))
+    raw = _decode_key(text.removeprefix(PRIVATE_PREFIX))
     if len(raw) not in (32, 64):
         _refuse(f"a whsk_ key must be 32 bytes (64 with its public key), not {len(raw)}")
     key = Ed25519PrivateKey.from_private_bytes(raw[:32])
@@ -294,18 +294,18 @@ def _private_key(text: str) -> Ed25519PrivateKey:
 def _public_key(text: str) -> Ed25519PublicKey:
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
-    raw = _decode(text.removeprefix(PUBLIC_PREFIX))
+    raw = _decode_key(text.removeprefix(PUBLIC_PREFIX))
     if len(raw) != 32:
         _refuse(f"a whpk_ key must be 32 bytes, not {len(raw)}")
     return Ed25519PublicKey.from_public_bytes(raw)
 
 
-def _decode(text: str) -> bytes:
+def _decode_key(text: str) -> bytes:
     try:
         raw = b64decode(text, validate=True)
     except (Base64Error, ValueError):
         _refuse("the part of the secret after its prefix is not standard base64 with padding")
-    if raw.startswith(_PREFIXED):
+    if raw.startswith(_PREFIX_BYTES):
         _refuse(
             "the secret was base64-encoded together with its prefix",
             "encode the random bytes only, then put whsec_ in front",
@@ -315,14 +315,14 @@ def _decode(text: str) -> bytes:
 
 def _refuse_unprefixed(text: str) -> NoReturn:
     try:
-        _decode(text)
+        _decode_key(text)
     except InvalidInput as error:
         if error.hint is not None:
             raise
     _refuse("a signing secret must start with whsec_ or whsk_", "put the prefix in front of the base64 text")
 
 
-def _text(secret: Secret | str) -> str:
+def _secret_text(secret: Secret | str) -> str:
     if isinstance(secret, Secret):
         raw = secret.reveal()
         # Check before decoding, because a UnicodeDecodeError would contain the secret.

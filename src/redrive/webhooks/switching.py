@@ -8,9 +8,9 @@ from collections.abc import Callable
 from typing import Final
 
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits import destination_state as switched
+from redrive.ledger.limits import destination_state
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
@@ -25,15 +25,15 @@ _log = logging.getLogger("redrive.webhooks")
 
 def set_enabled(tx: Tx, now: int, row: DestinationRow, enabled: bool, actor: str, reason: str | None) -> None:
     """Record an operator's change to a locked destination. Call :func:`set_holds` after the commit."""
-    if registry.set_enabled(tx, row.destination_id, enabled, now, None if enabled else reason):
+    if destinations.set_enabled(tx, row.destination_id, enabled, now, None if enabled else reason):
         if enabled:
-            switched.enabled(tx, now, row.destination_id, f"by {actor}")
+            destination_state.enabled(tx, now, row.destination_id, f"by {actor}")
         action, states = ("enable", _STATES[::-1]) if enabled else ("disable", _STATES)
         append_audit(tx, now, actor, f"destination.{action}", row.destination_id, reason, *states)
-    elif not enabled and switched.taken_over(tx, now, row.destination_id, reason or ""):
-        registry.touch(tx)
-        was = f"disabled automatically: {row.disabled_why}"
-        append_audit(tx, now, actor, "destination.disable", row.destination_id, reason, was, "disabled")
+    elif not enabled and destination_state.taken_over(tx, now, row.destination_id, reason or ""):
+        destinations.touch(tx)
+        previous_state = f"disabled automatically: {row.disabled_why}"
+        append_audit(tx, now, actor, "destination.disable", row.destination_id, reason, previous_state, "disabled")
 
 
 def disable_automatically(
@@ -47,14 +47,14 @@ def disable_automatically(
     """Disable a destination unless ``still`` returns false, and schedule a notification event and a probe."""
 
     def operation(tx: Tx, now: int) -> str | None:
-        row = registry.find(tx, destination_id)
+        row = destinations.find(tx, destination_id)
         if (
             row is None
             or (still is not None and not still(tx))
-            or not registry.set_enabled(tx, destination_id, False, now, why)
+            or not destinations.set_enabled(tx, destination_id, False, now, why)
         ):
             return None
-        switched.disabled(tx, now, destination_id, why, probe_us)
+        destination_state.disabled(tx, now, destination_id, why, probe_us)
         append_audit(tx, now, ENGINE, "destination.disable", destination_id, why, *_STATES)
         return row.name
 
@@ -77,10 +77,10 @@ def record_probe(ledger: Ledger, destination_id: str, seq: int, *, delivered: bo
     def operation(tx: Tx, now: int) -> bool:
         if not tx.run(sql("destination_tried"), (destination_id, seq)):
             return False  # this delivery is no longer the probe
-        registry.touch(tx)
-        if not delivered or not registry.set_enabled(tx, destination_id, True, now, None):
+        destinations.touch(tx)
+        if not delivered or not destinations.set_enabled(tx, destination_id, True, now, None):
             return False
-        switched.enabled(tx, now, destination_id, f"by {ENGINE}")
+        destination_state.enabled(tx, now, destination_id, f"by {ENGINE}")
         append_audit(tx, now, ENGINE, "destination.enable", destination_id, None, *_STATES[::-1])
         return True
 
@@ -95,14 +95,19 @@ def finish(ledger: Ledger, stop: threading.Event | None) -> int:
     def query(tx: Tx) -> list[tuple[str, bool]]:
         # Runs without the write lock. Held deliveries are indexed. Finding those that should be held needs a scan
         # per disabled destination, but there are few of those.
-        rows = registry.listed(tx, None)
+        rows = destinations.listed(tx, None)
         enabled = {row.destination_id for row in rows if row.enabled}
-        held = sorted(registry.held_destinations(tx) & enabled)
+        held = sorted(destinations.held_destinations(tx) & enabled)
         disabled = [row.destination_id for row in rows if not row.enabled and not row.removed]
-        return [(one, False) for one in held] + [(one, True) for one in disabled if registry.has_waiting(tx, one)]
+        return [(destination_id, False) for destination_id in held] + [
+            (destination_id, True) for destination_id in disabled if destinations.has_waiting(tx, destination_id)
+        ]
 
     unfinished = ledger.read_sync(query)
-    return sum(set_holds(ledger, one, disabled, ENGINE, "reconcile", None, stop) for one, disabled in unfinished)
+    return sum(
+        set_holds(ledger, destination_id, disabled, ENGINE, "reconcile", None, stop)
+        for destination_id, disabled in unfinished
+    )
 
 
 def set_holds(
@@ -120,14 +125,14 @@ def set_holds(
     """
     total, after = 0, 0
 
-    def chunk(tx: Tx, now: int) -> tuple[int, int]:
-        row = registry.find(tx, destination_id)
+    def process_chunk(tx: Tx, now: int) -> tuple[int, int]:
+        row = destinations.find(tx, destination_id)
         if row is None or bool(row.enabled) is hold:
             return 0, after
-        return registry.hold_waiting(tx, now, destination_id, after, CHUNK, hold=hold, actor=actor, reason=reason)
+        return destinations.hold_waiting(tx, now, destination_id, after, CHUNK, hold=hold, actor=actor, reason=reason)
 
     while True:
-        changed, after = ledger.transact_sync(chunk, "operator")
+        changed, after = ledger.transact_sync(process_chunk, "operator")
         total += changed
         if progress is not None:
             progress(total)

@@ -19,7 +19,7 @@ MAX_URL = 2048
 
 DEFAULT_PORTS = {"http": 80, "https": 443}
 
-_SHAPE = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*)://([^/?]*)(/[^?]*)?(\?.*)?", re.DOTALL)
+_URL_PATTERN = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*)://([^/?]*)(/[^?]*)?(\?.*)?", re.DOTALL)
 _CONTROL_OR_SPACE = re.compile(r"[\x00-\x20\x7f-\xa0\s\ud800-\udfff]")
 _PORT = re.compile(r"[0-9]{1,5}")
 # RFC 3986, 3.3 and 3.4: pchar and "/". The query adds "?", and [ ] | because frameworks use them bare.
@@ -79,7 +79,7 @@ def parse_url(text: str) -> ParsedUrl:
         _refuse("the URL contains a backslash")
     if "#" in text:
         _refuse("the URL has a fragment", "remove the # and everything after it; fragments are never sent")
-    match = _SHAPE.fullmatch(text)
+    match = _URL_PATTERN.fullmatch(text)
     if match is None:
         _refuse("the URL is not of the form https://host/path")
     scheme = match[1].lower()
@@ -94,17 +94,17 @@ def parse_url(text: str) -> ParsedUrl:
         _refuse("the URL's path contains a character that must be percent-encoded")
     if not _QUERY.fullmatch(query[1:]):
         _refuse("the URL's query contains a character that must be percent-encoded")
-    host, port, is_literal = _authority(authority, DEFAULT_PORTS[scheme])
-    shown = f"[{host}]" if ":" in host else host
+    host, port, is_literal = _parse_authority(authority, DEFAULT_PORTS[scheme])
+    host_header = f"[{host}]" if ":" in host else host
     if port != DEFAULT_PORTS[scheme]:
-        shown = f"{shown}:{port}"
+        host_header = f"{host_header}:{port}"
     return ParsedUrl(
         scheme="https" if scheme == "https" else "http",
         host=host,
         port=port,
         target=(path + query).encode("ascii"),
         is_literal=is_literal,
-        host_header=shown.encode("ascii"),
+        host_header=host_header.encode("ascii"),
     )
 
 
@@ -123,11 +123,11 @@ def inet_aton(host: str) -> ipaddress.IPv4Address | None:
         if number is None:
             return None
         numbers.append(number)
-    *heads, last = numbers
-    if any(number > 255 for number in heads) or last >= 256 ** (5 - len(numbers)):
+    *leading_parts, last = numbers
+    if any(number > 255 for number in leading_parts) or last >= 256 ** (5 - len(numbers)):
         return None
     value = last
-    for index, number in enumerate(heads):
+    for index, number in enumerate(leading_parts):
         value += number << (8 * (3 - index))
     return ipaddress.IPv4Address(value)
 
@@ -148,22 +148,22 @@ def _aton_part(part: str) -> int | None:
     return int(text) if re.fullmatch(r"[1-9][0-9]*", text) else None
 
 
-def _authority(authority: str, default_port: int) -> tuple[str, int, bool]:
+def _parse_authority(authority: str, default_port: int) -> tuple[str, int, bool]:
     if authority.startswith("["):
-        host, bracket, rest = authority[1:].partition("]")
-        if not bracket or (rest and not rest.startswith(":")):
+        host, bracket, port_suffix = authority[1:].partition("]")
+        if not bracket or (port_suffix and not port_suffix.startswith(":")):
             _refuse("the URL's IPv6 address must end with a bracket, optionally followed by :port")
-        return _ipv6(host), _port(rest[1:] if rest else None, default_port), True
+        return _normalize_ipv6(host), _parse_port(port_suffix[1:] if port_suffix else None, default_port), True
     host, colon, port = authority.partition(":")
-    number = _port(port if colon else None, default_port)
-    name = _name(host)
+    port_number = _parse_port(port if colon else None, default_port)
+    name = _normalize_host(host)
     try:
-        return str(ipaddress.IPv4Address(name)), number, True
+        return str(ipaddress.IPv4Address(name)), port_number, True
     except ValueError:
-        return name, number, False
+        return name, port_number, False
 
 
-def _port(text: str | None, default: int) -> int:
+def _parse_port(text: str | None, default: int) -> int:
     if text is None:
         return default
     if not _PORT.fullmatch(text):
@@ -174,7 +174,7 @@ def _port(text: str | None, default: int) -> int:
     return number
 
 
-def _ipv6(text: str) -> str:
+def _normalize_ipv6(text: str) -> str:
     if "%" in text:
         _refuse("the URL's IPv6 address has a zone")
     try:
@@ -189,14 +189,14 @@ def _ipv6(text: str) -> str:
     return address.compressed if mapped is None else f"::ffff:{mapped}"
 
 
-def _name(text: str) -> str:
+def _normalize_host(text: str) -> str:
     host = text.removesuffix(".").lower()
     if not host:
         _refuse("the URL has no host")
     if "%" in host:
         _refuse("the URL's host contains a percent sign")
     if not host.isascii():
-        host = _idna(host)
+        host = _encode_idna(host)
     if len(host) > 253:
         _refuse("the URL's host is longer than 253 characters")
     for label in host.split("."):
@@ -209,16 +209,16 @@ def _name(text: str) -> str:
     return host
 
 
-def _idna(host: str) -> str:
+def _encode_idna(host: str) -> str:
     hint = "write the host in its ASCII form (xn--...)"
     if _OTHER_DOTS.search(host) or any(char.isnumeric() and not char.isascii() for char in host):
         _refuse("the URL's host contains a digit or dot that is not ASCII", hint)
     try:
         encoded = host.encode("idna")
-        same = encoded.decode("idna") == host
+        round_trips = encoded.decode("idna") == host
     except UnicodeError:
-        same = False
-    if not same:
+        round_trips = False
+    if not round_trips:
         _refuse("the URL's host has no unambiguous ASCII form", hint)
     return encoded.decode("ascii").lower()
 

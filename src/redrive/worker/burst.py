@@ -49,8 +49,8 @@ class Burst:
         """Return the seconds that an idle worker may wait for work. ``closing`` means that outcomes are pending."""
         if self._linger_s is None:
             return most_s
-        left = 0.0 if closing else self._busy_at + self._linger_s - time.monotonic()
-        return min(most_s, max(_REAP_S if self._awaits_reaper else SOON_S, left))
+        remaining_s = 0.0 if closing else self._busy_at + self._linger_s - time.monotonic()
+        return min(most_s, max(_REAP_S if self._awaits_reaper else SOON_S, remaining_s))
 
     async def ends(self, shut: ClaimResult | None, *, solo: bool) -> bool:
         """Return whether an idle worker should exit.
@@ -67,8 +67,8 @@ class Burst:
             return False
         if shut is not None:
             # All due work is blocked. Report when it is unblocked, and wait only if that is imminent.
-            later = await self._ledger.next_due(self.routes, self._ledger.estimate())
-            self.next_due_at = min((at for at in (later, shut.look_at) if at is not None), default=None)
+            next_due_at = await self._ledger.next_due(self.routes, self._ledger.estimate())
+            self.next_due_at = min((at for at in (next_due_at, shut.look_at) if at is not None), default=None)
             self.spent = self.next_due_at is None or self.next_due_at > self._ledger.estimate() + _SOON_US
             return self.spent
         self.next_due_at = await self._ledger.next_due(self.routes)

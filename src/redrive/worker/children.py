@@ -14,9 +14,9 @@ from typing import Any, Final, NoReturn
 STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
 pid = os.getpid()
 """This process's ID, cached because every attempt reads it."""
-_original: dict[signal.Signals, Any] = {}
+_original_handlers: dict[signal.Signals, Any] = {}
 """The signal handlers that the running worker replaced."""
-_forking = threading.local()
+_fork_state = threading.local()
 
 
 @contextlib.contextmanager
@@ -28,30 +28,30 @@ def original_signals() -> Iterator[None]:
     if threading.current_thread() is not threading.main_thread():
         yield  # only the main thread installs signal handlers
         return
-    _original.update({number: signal.getsignal(number) or signal.SIG_DFL for number in STOP_SIGNALS})
+    _original_handlers.update({signum: signal.getsignal(signum) or signal.SIG_DFL for signum in STOP_SIGNALS})
     try:
         yield
     finally:
-        _original.clear()
+        _original_handlers.clear()
 
 
 def restore_signals() -> None:
     """Reinstall the handlers saved by :func:`original_signals`. A closed uvloop leaves its own in place."""
     if threading.current_thread() is threading.main_thread():
-        for number, handler in _original.items():
-            signal.signal(number, handler)
+        for signum, handler in _original_handlers.items():
+            signal.signal(signum, handler)
 
 
 def call(function: Callable[..., Any], *args: Any) -> Any:
     """Call a sync handler, and return only in the calling process."""
-    caller = pid
+    caller_pid = pid
     try:
         value = function(*args)
     except BaseException as exc:
-        if pid != caller:
+        if pid != caller_pid:
             exit_child(exc)
         raise
-    if pid != caller:
+    if pid != caller_pid:
         exit_child()
     return value
 
@@ -76,21 +76,21 @@ def exit_child(exc: BaseException | None = None) -> NoReturn:
 
 def _block_signals() -> None:
     # The parent may signal the child before the child has reset its handlers.
-    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS) if _original else None
+    _fork_state.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS) if _original_handlers else None
 
 
 def _unblock_signals() -> None:
-    if (mask := getattr(_forking, "mask", None)) is not None:
+    if (mask := getattr(_fork_state, "mask", None)) is not None:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
 
 def _reset_child() -> None:
     global pid
     pid = os.getpid()
-    if _original:
+    if _original_handlers:
         signal.set_wakeup_fd(-1)
-    while _original:
-        signal.signal(*_original.popitem())
+    while _original_handlers:
+        signal.signal(*_original_handlers.popitem())
     _unblock_signals()
 
 

@@ -20,13 +20,13 @@ from redrive.process.failpoint import hit
 MAX_BATCH: Final = 1000
 _RETRY_FIRST_S: Final = 0.05
 _RETRY_LAST_S: Final = 5.0
-_HURRY_S: Final = 0.1
+_SHUTDOWN_RETRY_S: Final = 0.1
 """Maximum retry delay in seconds during shutdown."""
-_MOST_LINES: Final = 20
+_MAX_LOG_LINES: Final = 20
 """Maximum number of attempts logged individually per batch."""
-_KIND: Final = attrgetter("outcome.kind")
+_outcome_kind: Final = attrgetter("outcome.kind")
 _log = logging.getLogger("redrive.worker")
-_attempts = logging.getLogger("redrive.worker.attempts")
+_attempt_log = logging.getLogger("redrive.worker.attempts")
 """INFO log of retries and unsuccessful attempts once they are recorded, and a summary at shutdown."""
 
 
@@ -67,10 +67,10 @@ class OutcomeWriter:
         self._postponed: list[AttemptCompletion] = []
         """Outcomes postponed because another transaction has locked their deliveries."""
         self._wait_s = _RETRY_FIRST_S
-        self._passed = 0
+        self._processed_count = 0
         """Number of outcomes recorded, permanently rejected or postponed."""
         self._wake = asyncio.Event()
-        self._hurried = asyncio.Event()
+        self._shutting_down = asyncio.Event()
         self._settled = asyncio.Event()
         self._settled.set()
         self.healthy = True
@@ -78,8 +78,8 @@ class OutcomeWriter:
         """Whether every outcome should trigger a claim, because it may free a concurrency permit."""
         self.closed = 0
         """Number of outcomes recorded or permanently rejected."""
-        self._closed_some = asyncio.Event()
-        self._ended: Counter[OutcomeKind] = Counter()
+        self._batch_recorded = asyncio.Event()
+        self._outcome_counts: Counter[OutcomeKind] = Counter()
 
     @property
     def backlog(self) -> int:
@@ -95,8 +95,8 @@ class OutcomeWriter:
 
     def hurry(self) -> None:
         """Shorten retry delays for shutdown."""
-        self._hurried.set()
-        self._again()
+        self._shutting_down.set()
+        self._requeue_postponed()
 
     async def settled(self) -> None:
         """Wait until all queued outcomes are recorded."""
@@ -108,50 +108,50 @@ class OutcomeWriter:
 
     async def caught_up(self) -> None:
         """Wait until the outcomes queued so far are recorded or postponed, even through a ledger outage."""
-        end = self._passed + len(self._pending)
-        while self._passed < end:
-            self._closed_some.clear()
-            await self._closed_some.wait()
+        target_count = self._processed_count + len(self._pending)
+        while self._processed_count < target_count:
+            self._batch_recorded.clear()
+            await self._batch_recorded.wait()
 
     async def run(self) -> None:
         """Record outcomes until cancelled."""
         try:
             await self._run()
         finally:
-            if self._ended:
-                _attempts.info("%s", _summary(self._ended))
+            if self._outcome_counts:
+                _attempt_log.info("%s", _summary(self._outcome_counts))
 
     async def _run(self) -> None:
-        delay = _RETRY_FIRST_S
+        delay_s = _RETRY_FIRST_S
         while True:
             await self._wake.wait()
             batch = self._pending[:MAX_BATCH]
             try:
-                later = await self._close(batch)
+                postponed = await self._close(batch)
             except LedgerError as exc:
                 if self.healthy:
                     _log.error("outcomes cannot be stored, claiming stops until they can: %s", exc)
                 self.healthy = False
                 # Add jitter so that workers do not all retry at once.
-                await self._pause(delay * (0.5 + self._random()))
-                delay = min(delay * 2, _RETRY_LAST_S)
+                await self._pause(delay_s * (0.5 + self._random()))
+                delay_s = min(delay_s * 2, _RETRY_LAST_S)
                 continue
             if not self.healthy:
                 _log.warning("outcomes can be stored again")
             self.healthy = True
-            delay = _RETRY_FIRST_S
-            self._set_aside(later)
+            delay_s = _RETRY_FIRST_S
+            self._postpone(postponed)
             del self._pending[: len(batch)]
-            self._passed += len(batch)
-            self.closed += len(batch) - len(later)
-            self._closed_some.set()
+            self._processed_count += len(batch)
+            self.closed += len(batch) - len(postponed)
+            self._batch_recorded.set()
             self._on_recorded()
-            if later:
-                left = set(map(id, later))
-                batch = [c for c in batch if id(c) not in left]
-            if _attempts.isEnabledFor(logging.INFO):
-                self._tell(batch)
-            if self.hint_always or not set(map(_KIND, batch)).issubset(SUCCESS):
+            if postponed:
+                postponed_ids = set(map(id, postponed))
+                batch = [closing for closing in batch if id(closing) not in postponed_ids]
+            if _attempt_log.isEnabledFor(logging.INFO):
+                self._notify_listeners(batch)
+            if self.hint_always or not set(map(_outcome_kind, batch)).issubset(SUCCESS):
                 self._on_rescheduled()
             if not self._pending:
                 self._wake.clear()
@@ -159,38 +159,49 @@ class OutcomeWriter:
                     self._settled.set()
 
     async def _pause(self, seconds: float) -> None:
-        if self._hurried.is_set():
-            await asyncio.sleep(min(seconds, _HURRY_S))
+        if self._shutting_down.is_set():
+            await asyncio.sleep(min(seconds, _SHUTDOWN_RETRY_S))
             return
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self._hurried.wait(), seconds)
+            await asyncio.wait_for(self._shutting_down.wait(), seconds)
 
-    def _set_aside(self, later: list[AttemptCompletion]) -> None:
-        if not later:
+    def _postpone(self, postponed: list[AttemptCompletion]) -> None:
+        if not postponed:
             self._wait_s = _RETRY_FIRST_S
             return
         if not self._postponed:
-            wait_s = min(self._wait_s, _HURRY_S) if self._hurried.is_set() else self._wait_s
-            asyncio.get_running_loop().call_later(wait_s, self._again)
+            wait_s = min(self._wait_s, _SHUTDOWN_RETRY_S) if self._shutting_down.is_set() else self._wait_s
+            asyncio.get_running_loop().call_later(wait_s, self._requeue_postponed)
             self._wait_s = min(self._wait_s * 2, _RETRY_LAST_S)
-        self._postponed += later
+        self._postponed += postponed
 
-    def _again(self) -> None:
+    def _requeue_postponed(self) -> None:
         if not self._postponed:
             return
-        again, self._postponed = self._postponed, []
-        self._pending += again
+        postponed, self._postponed = self._postponed, []
+        self._pending += postponed
         self._wake.set()
 
-    def _tell(self, batch: list[AttemptCompletion]) -> None:
-        self._ended.update(map(_KIND, batch))
-        told = [c for c in batch if c.attempt > 1 or c.outcome.kind not in SUCCESS]
-        for c in told[:_MOST_LINES]:
-            seen = c.outcome.category if c.outcome.status is None else f"{c.outcome.category}, {c.outcome.status}"
-            run = f" of generation {c.generation}" if c.generation else ""
-            _attempts.info("%s: attempt %d%s ended %s: %s", _delivery_name(c), c.attempt, run, c.outcome.kind, seen)
-        if len(told) > _MOST_LINES:
-            _attempts.info("and %d more retries or unsuccessful attempts", len(told) - _MOST_LINES)
+    def _notify_listeners(self, batch: list[AttemptCompletion]) -> None:
+        self._outcome_counts.update(map(_outcome_kind, batch))
+        notable = [closing for closing in batch if closing.attempt > 1 or closing.outcome.kind not in SUCCESS]
+        for closing in notable[:_MAX_LOG_LINES]:
+            detail = (
+                closing.outcome.category
+                if closing.outcome.status is None
+                else f"{closing.outcome.category}, {closing.outcome.status}"
+            )
+            generation_text = f" of generation {closing.generation}" if closing.generation else ""
+            _attempt_log.info(
+                "%s: attempt %d%s ended %s: %s",
+                _delivery_name(closing),
+                closing.attempt,
+                generation_text,
+                closing.outcome.kind,
+                detail,
+            )
+        if len(notable) > _MAX_LOG_LINES:
+            _attempt_log.info("and %d more retries or unsuccessful attempts", len(notable) - _MAX_LOG_LINES)
 
     async def _close(self, batch: list[AttemptCompletion]) -> list[AttemptCompletion]:
         """Record a batch and return the outcomes to retry later."""
@@ -202,15 +213,15 @@ class OutcomeWriter:
                 raise
             # One bad row must not prevent the others from being recorded.
             _log.error("recording a batch of %d outcomes failed; recording them one by one", len(batch), exc_info=exc)
-            later = []
+            postponed = []
             for closing in batch:
                 try:
-                    later += await self._record([closing])
-                except Exception as own:
-                    if _affects_whole_ledger(own):
+                    postponed += await self._record([closing])
+                except Exception as row_error:
+                    if _affects_whole_ledger(row_error):
                         raise
-                    _log.error("an outcome cannot be stored; its lease will expire and be reaped", exc_info=own)
-            return later
+                    _log.error("an outcome cannot be stored; its lease will expire and be reaped", exc_info=row_error)
+            return postponed
 
     async def _record(self, batch: list[AttemptCompletion]) -> list[AttemptCompletion]:
         results = await self._ledger.close_attempts(self.worker, batch)
@@ -232,9 +243,9 @@ def _delivery_name(closing: AttemptCompletion) -> str:
     return to_text("dlv", closing.delivery_id) if closing.delivery_id else f"delivery {closing.seq}"
 
 
-def _summary(ended: Counter[OutcomeKind]) -> str:
-    kinds = ", ".join(f"{ended[kind]:,} {kind}" for kind in OutcomeKind if ended[kind])
-    total = ended.total()
+def _summary(outcome_counts: Counter[OutcomeKind]) -> str:
+    kinds = ", ".join(f"{outcome_counts[kind]:,} {kind}" for kind in OutcomeKind if outcome_counts[kind])
+    total = outcome_counts.total()
     return f"{total:,} attempt{'' if total == 1 else 's'} ended: {kinds}"
 
 

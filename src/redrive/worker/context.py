@@ -162,14 +162,14 @@ class Context:
         Queries the ledger at most twice a second. If the ledger is unavailable, returns the last known value.
         """
         if self._control is not None and self._is_check_due():
-            with self._checking():
+            with self._throttled_check():
                 self._cancelled |= self._control.cancel_requested(self._lease)
         return self._cancelled
 
     async def cancel_requested_async(self) -> bool:
         """Check for cancellation without blocking the event loop. See :meth:`cancel_requested`."""
         if self._control is not None and self._is_check_due():
-            with self._checking():
+            with self._throttled_check():
                 self._cancelled |= await self._control.cancel_requested_async(self._lease)
         return self._cancelled
 
@@ -177,7 +177,7 @@ class Context:
         return not self._cancelled and time.monotonic() >= self._check_at
 
     @contextlib.contextmanager
-    def _checking(self) -> Iterator[None]:
+    def _throttled_check(self) -> Iterator[None]:
         with contextlib.suppress(LedgerError):
             yield
         self._check_at = time.monotonic() + CANCEL_CHECK_S
@@ -195,7 +195,7 @@ class Context:
             LeaseLost: The attempt has lost its lease. Let this propagate so that your transaction rolls back.
             InvalidInput: The connection is unsupported, has no transaction or is to another database.
         """
-        outcome = self._with_result(self._success(no_op), result)
+        outcome = self._with_result(self._success_outcome(no_op), result)
         self._closed(self._close_in(connection, self._lease, outcome), outcome)
 
     async def complete_in_async(self, connection: Any, *, no_op: bool = False, result: object = None) -> None:
@@ -211,7 +211,7 @@ class Context:
             LeaseLost: The attempt has lost its lease. Let this propagate so that your transaction rolls back.
             InvalidInput: The connection is unsupported, has no transaction or is to another database.
         """
-        outcome = self._with_result(self._success(no_op), result)
+        outcome = self._with_result(self._success_outcome(no_op), result)
         self._closed(await self._close_in_async(connection, self._lease, outcome), outcome)
 
     def _with_result(self, success: Outcome, value: object) -> Outcome:
@@ -221,7 +221,7 @@ class Context:
         )
 
     @staticmethod
-    def _success(no_op: bool) -> Outcome:
+    def _success_outcome(no_op: bool) -> Outcome:
         if no_op:
             return Outcome(OutcomeKind.NO_OP, Category.NOTHING_TO_DO, flags=Flag.CLOSED_IN_HANDLER)
         return Outcome(OutcomeKind.DELIVERED, Category.OK, flags=Flag.CLOSED_IN_HANDLER)

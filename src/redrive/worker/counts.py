@@ -14,7 +14,7 @@ from redrive.domain.metrics import ATTEMPT_S, in_buckets, microseconds
 from redrive.domain.outcome import SUCCESS, WORKER_LOST, Category, Flag, Outcome
 from redrive.domain.worker_report import AgesLeft, DestinationTally, EndTally
 
-_BOUNDS: Final = microseconds(ATTEMPT_S)
+_BUCKET_BOUNDS_US: Final = microseconds(ATTEMPT_S)
 _GroupKey = tuple[str, str, int, str, str, int, bool]
 """Grouping key: handler, destination, policy version, outcome kind, category, flags, and absence of Retry-After."""
 
@@ -48,15 +48,15 @@ class AttemptCounters:
         self._clear()
 
     def _clear(self) -> None:
-        self._ended: dict[_GroupKey, _Group] = {}
+        self._groups: dict[_GroupKey, _Group] = {}
         self._lost: Counter[tuple[str, str]] = Counter()
 
     def __bool__(self) -> bool:
-        return bool(self._ended or self._lost)
+        return bool(self._groups or self._lost)
 
     def ended(self, lease: Lease, outcome: Outcome, duration_us: int) -> None:
         """Count one attempt. This is on the hot path, so aggregation is deferred to the report."""
-        alike = (
+        group_key = (
             lease.handler,
             lease.destination,
             lease.policy_version,
@@ -66,9 +66,9 @@ class AttemptCounters:
             outcome.flags._value_,
             not outcome.retry_after_us,
         )
-        group = self._ended.get(alike)
+        group = self._groups.get(group_key)
         if group is None:
-            group = self._ended[alike] = _Group(outcome, [])
+            group = self._groups[group_key] = _Group(outcome, [])
         group.times.append((duration_us, lease.started_at, lease.deadline_at))
 
     def lost(self, whose: Iterable[tuple[str, str]]) -> None:
@@ -77,50 +77,68 @@ class AttemptCounters:
 
     def destinations(self) -> list[DestinationTally]:
         """Return health statistics for each destination that had relevant outcomes."""
-        found: defaultdict[str, _Health] = defaultdict(_Health)
-        for (_, destination, *_), (outcome, times) in self._ended.items():
-            says = speaks(outcome)
+        health_by_destination: defaultdict[str, _Health] = defaultdict(_Health)
+        for (_, destination, *_), (outcome, times) in self._groups.items():
+            is_healthy = speaks(outcome)
             throttled = outcome.category is Category.HTTP_429 and not outcome.retry_after_us
-            if not destination or (says is None and not throttled):
+            if not destination or (is_healthy is None and not throttled):
                 continue
-            one = found[destination]
+            health = health_by_destination[destination]
             last_started_at = max(map(itemgetter(1), times))
-            if says is True:
-                one.succeeded += len(times)
-                one.succeeded_started_at = max(one.succeeded_started_at, last_started_at)
-            elif says is False:
-                one.failed += len(times)
-                one.failed_started_at = max(one.failed_started_at, last_started_at)
+            if is_healthy is True:
+                health.succeeded += len(times)
+                health.succeeded_started_at = max(health.succeeded_started_at, last_started_at)
+            elif is_healthy is False:
+                health.failed += len(times)
+                health.failed_started_at = max(health.failed_started_at, last_started_at)
             if outcome.category is Category.CREDENTIAL_REFUSED:
-                one.refused += len(times)
+                health.refused += len(times)
             if throttled:
-                one.throttled += len(times)
-            one.longest_us = max(one.longest_us, max(times)[0])
+                health.throttled += len(times)
+            health.longest_us = max(health.longest_us, max(times)[0])
         return [
             DestinationTally(
                 destination,
-                one.succeeded,
-                one.failed,
-                one.succeeded_started_at or None,
-                one.failed_started_at or None,
-                one.refused,
-                one.throttled,
-                one.longest_us,
+                health.succeeded,
+                health.failed,
+                health.succeeded_started_at or None,
+                health.failed_started_at or None,
+                health.refused,
+                health.throttled,
+                health.longest_us,
             )
-            for destination, one in found.items()
+            for destination, health in health_by_destination.items()
         ]
 
     def take(self) -> tuple[list[EndTally], list[AgesLeft]]:
         """Return the aggregated counts and reset them."""
-        ends, left = [], []
-        for (handler, destination, version, kind, category, *_), (outcome, times) in self._ended.items():
-            took = sorted(map(itemgetter(0), times))
-            seen = len(took) if outcome.flags & Flag.RECEIVER_DUPLICATE else 0
-            ends.append(
-                EndTally(handler, destination, kind, category, len(took), in_buckets(took, _BOUNDS), seen, sum(took))
+        tallies, ages_left = [], []
+        for (handler, destination, version, kind, category, *_), (outcome, times) in self._groups.items():
+            durations_us = sorted(map(itemgetter(0), times))
+            duplicates = len(durations_us) if outcome.flags & Flag.RECEIVER_DUPLICATE else 0
+            tallies.append(
+                EndTally(
+                    handler,
+                    destination,
+                    kind,
+                    category,
+                    len(durations_us),
+                    in_buckets(durations_us, _BUCKET_BOUNDS_US),
+                    duplicates,
+                    sum(durations_us),
+                )
             )
             if outcome.kind in SUCCESS:
-                left.append(AgesLeft(handler, version, [end - start - duration for duration, start, end in times]))
-        ends += [EndTally(*whose, WORKER_LOST.kind, WORKER_LOST.category, count) for whose, count in self._lost.items()]
+                ages_left.append(
+                    AgesLeft(
+                        handler,
+                        version,
+                        [deadline_at - started_at - duration for duration, started_at, deadline_at in times],
+                    )
+                )
+        tallies += [
+            EndTally(*handler_destination, WORKER_LOST.kind, WORKER_LOST.category, count)
+            for handler_destination, count in self._lost.items()
+        ]
         self._clear()
-        return ends, left
+        return tallies, ages_left

@@ -104,25 +104,27 @@ class Worker:
         self._sync_check = sync_check
         self._is_solo_child = solo
         self._solo_turns = ExclusiveAttempts(on_solo, settings.lease_s)
-        self._held_s = held_s
+        self._max_handler_s = held_s
         self._dormant = dormant
-        self._more = more
+        self._has_more_work = more
         """A final check for more work before an idle worker exits."""
-        self._shut: ClaimResult | None = None
+        self._blocked_claim: ClaimResult | None = None
         """The last claim, if all due work was blocked."""
         self._routes = tuple(
             (handler.name, version) for handler in handlers.values() for version in sorted(handler.envelope_versions)
         )
-        asked = settings.spare_slots is not None
-        self._spare_routes = tuple(route for route in self._routes if asked or not runs_user_code(route[0]))
+        has_explicit_spare = settings.spare_slots is not None
+        self._spare_routes = tuple(
+            route for route in self._routes if has_explicit_spare or not runs_user_code(route[0])
+        )
         """Routes that may exceed ``slots``. By default jobs may not, as each may need a pooled connection."""
         self._slots = Slots(
             settings.slots,
             ledger,
             handlers,
             close=self._close,
-            emptied=self._emptied,
-            ended=self._ended,
+            emptied=self._on_slots_empty,
+            ended=self._on_attempt_ended,
             renew=self._renew,
             random=random,
             account=account,
@@ -140,9 +142,9 @@ class Worker:
         self._closer: OutcomeWriter
         self._heartbeat: Heartbeat
         """Both are created after registration, before the first claim."""
-        self._failed: BaseException | None = None
-        self._claiming: asyncio.Task[None] | None = None
-        self._asked: _PendingClaim | None = None
+        self._fatal_error: BaseException | None = None
+        self._claim_task: asyncio.Task[None] | None = None
+        self._pending_claim: _PendingClaim | None = None
         self._limits_cleanup = CLEANUP in handlers and len(handlers) > 1
         self._lanes = Lanes(settings.retry_share)
         self.burst = Burst(ledger, self._routes, None)
@@ -157,8 +159,8 @@ class Worker:
     def stop(self) -> None:
         """Stop claiming, so that :meth:`run` drains and returns. Call this in the event loop's thread."""
         self._stopping.set()
-        if self._claiming is not None:
-            self._claiming.cancel()  # it may be waiting for the ledger
+        if self._claim_task is not None:
+            self._claim_task.cancel()  # it may be waiting for the ledger
 
     async def run(self, maintenance: Maintenance, *, until_idle: bool = False, linger_s: float | None = None) -> None:
         """Run until :meth:`stop` or, with ``until_idle``, until these handlers have no leased or waiting deliveries.
@@ -178,9 +180,9 @@ class Worker:
         loop = asyncio.get_running_loop()
         self.burst = Burst(self._ledger, self._routes, linger_s)
 
-        def refused(exc: LedgerVersion) -> None:
+        def on_version_error(exc: LedgerVersion) -> None:
             with contextlib.suppress(RuntimeError):
-                loop.call_soon_threadsafe(self._refused, exc)
+                loop.call_soon_threadsafe(self._on_schema_mismatch, exc)
 
         self._heartbeat = Heartbeat(
             partial(self._registration.extend, self._sync_extend, self._lease_us),
@@ -188,185 +190,187 @@ class Worker:
             lambda: [*self._slots.held(), *self._closer.kept()],
             self._settings.lease_s,
             self._sync_check,
-            refused,
+            on_version_error,
             self._random,
             ledger_time=self._ledger.estimate,
-            lives=LoopWatchdog(self._held_s + 2 * self._settings.lease_s, alone=self._is_solo_child).lives,
+            lives=LoopWatchdog(self._max_handler_s + 2 * self._settings.lease_s, alone=self._is_solo_child).lives,
             dormant=self._dormant,
         )
         self._heartbeat.start()
-        closing = self._record_outcomes()
-        maintaining = asyncio.create_task(maintenance.run())
-        self._claiming = asyncio.create_task(self._claim(until_idle))
-        end = 0.0
+        closer_task = self._record_outcomes()
+        maintenance_task = asyncio.create_task(maintenance.run())
+        self._claim_task = asyncio.create_task(self._claim(until_idle))
+        drain_deadline = 0.0
         try:
             try:
-                await asyncio.wait({self._claiming})
+                await asyncio.wait({self._claim_task})
             finally:
                 self.stop()
-                end = loop.time() + self._settings.drain_s
+                drain_deadline = loop.time() + self._settings.drain_s
                 # If all tasks in the loop were cancelled, restart the closer for the drain.
-                if closing.cancelled() or closing.cancelling():
-                    closing = self._record_outcomes()
-                await self._drain(closing, end)
+                if closer_task.cancelled() or closer_task.cancelling():
+                    closer_task = self._record_outcomes()
+                await self._drain(closer_task, drain_deadline)
         finally:
-            closing.cancel()
-            maintaining.cancel()
-            await self._leave({closing, maintaining}, end, recorded=not self._closer.backlog)
-        if self._failed is not None:
-            raise self._failed
+            closer_task.cancel()
+            maintenance_task.cancel()
+            await self._shut_down({closer_task, maintenance_task}, drain_deadline, recorded=not self._closer.backlog)
+        if self._fatal_error is not None:
+            raise self._fatal_error
 
     def _record_outcomes(self) -> asyncio.Task[None]:
-        def ended(task: asyncio.Task[None]) -> None:
+        def on_closer_done(task: asyncio.Task[None]) -> None:
             if not task.cancelled() and (exc := task.exception()) is not None:
                 _log.critical("stopping the worker because it can no longer record outcomes", exc_info=exc)
-                self._failed = exc
+                self._fatal_error = exc
                 self.stop()
 
         task = asyncio.create_task(self._closer.run())
-        task.add_done_callback(ended)
+        task.add_done_callback(on_closer_done)
         return task
 
-    def _refused(self, exc: LedgerVersion) -> None:
+    def _on_schema_mismatch(self, exc: LedgerVersion) -> None:
         """Stop the worker because the ledger was migrated to an incompatible schema."""
         if self._stopping.is_set():
             return
         _log.warning("draining and stopping the worker: %s", exc)
-        self._failed = exc
+        self._fatal_error = exc
         self.stop()
 
     async def _claim(self, until_idle: bool) -> None:
         """Claim deliveries, start them and wait for more, until stopped or out of work."""
         failures = FailureStreak("claiming", self._random)
         while not self._stopping.is_set():
-            asked = self._asked or await self._ask()
-            if asked is None:
+            request = self._pending_claim or await self._request_claim()
+            if request is None:
                 continue
             leases: Sequence[Lease] = ()
             try:
                 # Shield the claim, so that cancellation does not lose leases that the ledger has granted.
-                claimed = await asyncio.shield(asked.claim)
-                self._asked = None
+                claimed = await asyncio.shield(request.claim)
+                self._pending_claim = None
                 leases = claimed.leases
-                self._learn(claimed)
-                is_more_due = len(leases) == asked.wanted or claimed.more
+                self._process_claim_result(claimed)
+                is_more_due = len(leases) == request.wanted or claimed.more
                 if is_more_due:
-                    self._ask_ahead(len(leases))
-                self._begin(leases)
-                if is_more_due and self._asked is None and not asked.spare:
+                    self._prefetch_claim(len(leases))
+                self._start_leases(leases)
+                if is_more_due and self._pending_claim is None and not request.spare:
                     await self._slots.wait_until_empty(_GATHER_S)
-                elif not (is_more_due or asked.spare):
-                    if not leases and await self._is_over(claimed, until_idle):
+                elif not (is_more_due or request.spare):
+                    if not leases and await self._should_exit(claimed, until_idle):
                         return
                     if leases:
                         await asyncio.sleep(0)  # start the handlers before the query for the next due time
-                    await self._mechanism.wait(self._claimable(), SOON_S if until_idle else self._patience())
+                    await self._mechanism.wait(
+                        self._claimable_routes(), SOON_S if until_idle else self._poll_timeout_s()
+                    )
             except Exception as exc:
-                if self._asked is asked:
-                    self._asked = None
+                if self._pending_claim is request:
+                    self._pending_claim = None
                 self._slots.give_back(leases)
                 await unless(self._stopping, asyncio.sleep(failures.failed(exc)))
             else:
                 failures.worked()
 
-    async def _ask(self) -> _PendingClaim | None:
+    async def _request_claim(self) -> _PendingClaim | None:
         """Request deliveries for the worker's free slots, or for its spare slots if slow destinations fill the rest.
 
         If the worker cannot claim yet, wait briefly and return None.
         """
-        if wanted := self._room():
-            return self._send_claim(wanted, self._claimable())
+        if count := self._free_capacity():
+            return self._send_claim(count, self._claimable_routes())
         if not await self._is_stuck():
             return None
-        wanted, without = self._slots.for_others()
-        routes = self._routes if self._slots.handlers + wanted <= self._settings.slots else self._spare_routes
-        return self._send_claim(wanted, self._within_limits(routes), without, spare=True) if wanted else None
+        count, excluded = self._slots.for_others()
+        routes = self._routes if self._slots.handlers + count <= self._settings.slots else self._spare_routes
+        return self._send_claim(count, self._within_limits(routes), excluded, spare=True) if count else None
 
-    def _claimable(self) -> Sequence[tuple[str, int]]:
+    def _claimable_routes(self) -> Sequence[tuple[str, int]]:
         return self._within_limits(self._routes)
 
     def _within_limits(self, routes: Sequence[tuple[str, int]]) -> Sequence[tuple[str, int]]:
         """Return the ``(handler, envelope version)`` pairs whose handlers may start another attempt on this worker."""
-        if self._limits_cleanup and not self._cleanup_room():
+        if self._limits_cleanup and not self._cleanup_capacity():
             routes = tuple(route for route in routes if route[0] != CLEANUP)
         return self._slots.stuck.claimable(routes)
 
-    def _cleanup_room(self) -> int:
+    def _cleanup_capacity(self) -> int:
         """Return how many more sweep partitions can start while leaving slots and threads for other handlers."""
         limit = cleanup_slots(min(self._settings.slots, self._settings.thread_limit))
         return max(0, limit - sum(entry.lease.handler == CLEANUP for entry in self._slots.held()))
 
-    def _ask_ahead(self, beginning: int) -> None:
+    def _prefetch_claim(self, starting_count: int) -> None:
         """Request more deliveries early, so that the request overlaps with running those that were just claimed.
 
-        ``beginning`` is the number of claimed deliveries that are about to start.
+        ``starting_count`` is the number of claimed deliveries that are about to start.
         """
         if self._solo_turns.is_next or self._stopping.is_set():
             return
-        if (wanted := self._room(beginning)) >= min(_SMALL_CLAIM, self._settings.slots):
-            self._send_claim(wanted, self._claimable())
+        if (count := self._free_capacity(starting_count)) >= min(_SMALL_CLAIM, self._settings.slots):
+            self._send_claim(count, self._claimable_routes())
 
     def _send_claim(
         self,
-        wanted: int,
+        count: int,
         routes: Sequence[tuple[str, int]],
-        without: Sequence[tuple[str, str]] = (),
+        excluded: Sequence[tuple[str, str]] = (),
         *,
         spare: bool = False,
     ) -> _PendingClaim:
-        if self._limits_cleanup and (room := self._cleanup_room()):
-            wanted = min(wanted, room)  # the claim could return nothing but partitions
-        self._asked = _PendingClaim(asyncio.create_task(self._receive(wanted, routes, without)), wanted, spare)
-        return self._asked
+        if self._limits_cleanup and (capacity := self._cleanup_capacity()):
+            count = min(count, capacity)  # the claim could return nothing but partitions
+        self._pending_claim = _PendingClaim(asyncio.create_task(self._receive(count, routes, excluded)), count, spare)
+        return self._pending_claim
 
-    def _learn(self, claimed: ClaimResult) -> None:
+    def _process_claim_result(self, claimed: ClaimResult) -> None:
         self.tally.claimed(claimed)
         self._closer.hint_always = claimed.full
-        is_shut = self._solo_turns.heard(claimed) and not claimed.leases
-        self._shut = claimed if is_shut else None
+        is_blocked = self._solo_turns.heard(claimed) and not claimed.leases
+        self._blocked_claim = claimed if is_blocked else None
 
-    def _begin(self, leases: Sequence[Lease]) -> None:
+    def _start_leases(self, leases: Sequence[Lease]) -> None:
         if self._stopping.is_set():
             self._slots.give_back(leases)
         elif leases:
             self.burst.busy()
             self._slots.start_all(leases)
 
-    async def _is_over(self, claimed: ClaimResult, until_idle: bool) -> bool:
+    async def _should_exit(self, claimed: ClaimResult, until_idle: bool) -> bool:
         """Return whether the worker should exit after an empty claim."""
-        return (until_idle and await self._is_idle(claimed)) or await self._is_spent(claimed)
+        return (until_idle and await self._is_idle(claimed)) or await self._is_burst_finished(claimed)
 
     def _close(self, closing: AttemptCompletion) -> None:
         self._closer.add(closing)
 
-    def _ended(self, lease: Lease) -> None:
+    def _on_attempt_ended(self, lease: Lease) -> None:
         if lease.handler == CLEANUP:
             self._mechanism.hint()  # partitions may have been excluded from the last claim
 
     def _renew(self) -> None:
         self._heartbeat.renew()
 
-    def _emptied(self) -> None:
+    def _on_slots_empty(self) -> None:
         if self.burst.bounded:
             self.burst.busy()
             self._mechanism.hint()
 
-    def _room(self, taken: int = 0) -> int:
-        """Return how many more deliveries to claim, given that ``taken`` claimed deliveries are about to start.
+    def _free_capacity(self, starting_count: int = 0) -> int:
+        """Return how many more deliveries to claim, given that ``starting_count`` claimed deliveries are about to start.
 
         The result is at most the free slots, and is 0 while unrecorded outcomes are backing up. A worker with many
         slots claims for half of them, so that the next claim overlaps with running this one.
         """
         if not self._heartbeat.healthy:
             return 0  # extend leases first, or the claim could revoke their concurrency permits
-        if self._slots.stuck.entries and not self._claimable():
+        if self._slots.stuck.entries and not self._claimable_routes():
             return 0
         closer, slots = self._closer, self._settings.slots
-        free = self._slots.free - taken
+        free = self._slots.free - starting_count
         if self._solo_turns.is_on:
             # An attempt that is stuck or has lost its lease may run for ever.
             stuck = self._slots.stuck.entries
-            busy = taken + sum(not (entry.lost or entry in stuck) for entry in self._slots.running.values())
+            busy = starting_count + sum(not (entry.lost or entry in stuck) for entry in self._slots.running.values())
             if self._solo_turns.goes_on(busy):
                 return int(busy == 0 and free > 0 and not closer.backlog)
         if self._is_solo_child and closer.backlog:
@@ -378,26 +382,26 @@ class Worker:
     async def _is_stuck(self) -> bool:
         """Wait briefly for a free slot. Return True if none was freed and nothing else prevents claiming."""
         self._slots.freed.clear()
-        taken = self._slots.free <= 0
+        is_full = self._slots.free <= 0
         try:
-            soon = _STUCK_S if taken else SOON_S if self._is_solo_child else 0.1
-            await asyncio.wait_for(self._slots.freed.wait(), soon)
+            timeout_s = _STUCK_S if is_full else SOON_S if self._is_solo_child else 0.1
+            await asyncio.wait_for(self._slots.freed.wait(), timeout_s)
         except TimeoutError:
-            able = self._closer.healthy and not self._closer.backlog and self._heartbeat.healthy
-            return taken and able and not (self._is_solo_child or self._solo_turns.is_on)
+            can_claim = self._closer.healthy and not self._closer.backlog and self._heartbeat.healthy
+            return is_full and can_claim and not (self._is_solo_child or self._solo_turns.is_on)
         return False
 
     async def _receive(
-        self, wanted: int, routes: Sequence[tuple[str, int]], without: Sequence[tuple[str, str]]
+        self, count: int, routes: Sequence[tuple[str, int]], excluded: Sequence[tuple[str, str]]
     ) -> ClaimResult:
         solo = self._is_solo_child or self._solo_turns.is_next
-        wants = LaneDemand(1) if solo else self._lanes.wants(wanted)
+        wants = LaneDemand(1) if solo else self._lanes.wants(count)
         # Hand leases to the heartbeat as soon as they are granted, because the event loop may be blocked.
-        granted = partial(self._slots.grant, lease_clock() + self._settings.lease_s)
+        on_granted = partial(self._slots.grant, lease_clock() + self._settings.lease_s)
         worker = self._closer.worker = self.number
         try:
             return await self._mechanism.receive(
-                worker, routes, wants, self._lease_us, solo=solo, without=without, granted=granted
+                worker, routes, wants, self._lease_us, solo=solo, without=excluded, granted=on_granted
             )
         except Unregistered:
             await self._registration.renew(worker)
@@ -418,28 +422,30 @@ class Worker:
             return False
         stuck = self._slots.stuck.counts()
         # A stuck handler's pending deliveries count only if they can start before it returns.
-        if stuck and not claimed.full and await self._ledger.next_due(self._claimable()) is not None:
+        if stuck and not claimed.full and await self._ledger.next_due(self._claimable_routes()) is not None:
             return False
         routes = [route for route in self._routes if route[0] not in stuck]
-        return not await self._ledger.outstanding(routes) and not await self._finds_more()
+        return not await self._ledger.outstanding(routes) and not await self._check_for_more_work()
 
-    async def _is_spent(self, claimed: ClaimResult) -> bool:
+    async def _is_burst_finished(self, claimed: ClaimResult) -> bool:
         if self._is_busy():
             self.burst.busy()
             return False
-        self.burst.routes = self._claimable()
+        self.burst.routes = self._claimable_routes()
         # Waiting does not free a concurrency limit that a stuck attempt fills.
-        shut = claimed._replace(look_at=None) if claimed.full and self._slots.stuck.entries else self._shut
-        if not await self.burst.ends(shut, solo=self._is_solo_child):
+        blocked_claim = (
+            claimed._replace(look_at=None) if claimed.full and self._slots.stuck.entries else self._blocked_claim
+        )
+        if not await self.burst.ends(blocked_claim, solo=self._is_solo_child):
             return False
-        if await self._finds_more():
+        if await self._check_for_more_work():
             self.burst.go_on()
         return self.burst.spent
 
-    async def _finds_more(self) -> bool:
-        return self._more is not None and await self._more()
+    async def _check_for_more_work(self) -> bool:
+        return self._has_more_work is not None and await self._has_more_work()
 
-    def _patience(self) -> float:
+    def _poll_timeout_s(self) -> float:
         """Return the maximum seconds to wait for work. A burst run is woken when its last attempt finishes."""
         if self._slots.busy:
             return self._settings.poll_s
@@ -448,48 +454,50 @@ class Worker:
     async def reap(self) -> None:
         """Process expired leases and deliveries. This is a maintenance task."""
 
-        def reaped(done: ReapResult) -> None:
-            self.tally.counts.lost(done.lost)
-            if done.expired_leases:
+        def on_reaped(result: ReapResult) -> None:
+            self.tally.counts.lost(result.lost)
+            if result.expired_leases:
                 self.burst.busy()  # reaped deliveries may be due again soon, so restart the linger time
-            if done.expired_leases or done.expired_ages:
+            if result.expired_leases or result.expired_ages:
                 self._mechanism.hint()
 
-        await reap(self._ledger, self._routes, self._closer, self._heartbeat.lost_by, self._random, reaped=reaped)
+        await reap(self._ledger, self._routes, self._closer, self._heartbeat.lost_by, self._random, reaped=on_reaped)
 
     async def report(self) -> None:
         """Write the statistics collected since the last report. This is a maintenance task."""
         self._slots.stuck.scan(self._slots.running.values(), lease_clock())
-        done = self._slots.stuck.add_to(self.tally.take())
-        if done is not None:
-            await self._ledger.report(self.number, done, self._settings.breaker)
+        worker_report = self._slots.stuck.add_to(self.tally.take())
+        if worker_report is not None:
+            await self._ledger.report(self.number, worker_report, self._settings.breaker)
 
-    async def _drain(self, closing: asyncio.Task[None], end: float) -> None:
-        """Wait for running attempts until ``end``. Requeue unstarted deliveries and let the remaining leases expire."""
+    async def _drain(self, closer_task: asyncio.Task[None], drain_deadline: float) -> None:
+        """Wait for running attempts until ``drain_deadline``. Requeue unstarted deliveries and let the remaining leases expire."""
         loop = asyncio.get_running_loop()
-        last = end + LAST_S
+        final_deadline = drain_deadline + LAST_S
         closer = self._closer
         closer.hurry()
         self._slots.withdraw()
-        asked, self._asked = self._asked, None
-        if asked is not None:
-            await asyncio.wait({asked.claim}, timeout=last - loop.time())
-            if asked.claim.cancelled():  # all tasks were cancelled, but the ledger may still have granted leases
+        request, self._pending_claim = self._pending_claim, None
+        if request is not None:
+            await asyncio.wait({request.claim}, timeout=final_deadline - loop.time())
+            if request.claim.cancelled():  # all tasks were cancelled, but the ledger may still have granted leases
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout_at(last):
+                    async with asyncio.timeout_at(final_deadline):
                         self._slots.give_back(await self._ledger.leftover(self.number))
-            elif asked.claim.done() and asked.claim.exception() is None:
-                self._slots.give_back(asked.claim.result().leases)
-        while not self._slots.all_stuck_since(lease_clock() - self._settings.drain_s) and loop.time() < end:
+            elif request.claim.done() and request.claim.exception() is None:
+                self._slots.give_back(request.claim.result().leases)
+        while not self._slots.all_stuck_since(lease_clock() - self._settings.drain_s) and loop.time() < drain_deadline:
             self._slots.freed.clear()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout_at(end):
+                async with asyncio.timeout_at(drain_deadline):
                     await self._slots.freed.wait()
         if self._slots.running:
             _log.warning("%d attempts exceeded the drain timeout; their leases will expire", len(self._slots.running))
         settled = asyncio.create_task(closer.settled())
         try:
-            await asyncio.wait({settled, closing}, timeout=last - loop.time(), return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(
+                {settled, closer_task}, timeout=final_deadline - loop.time(), return_when=asyncio.FIRST_COMPLETED
+            )
         finally:
             settled.cancel()
         if closer.backlog:
@@ -497,20 +505,22 @@ class Worker:
                 "%d outcomes could not be stored before shutdown; those deliveries may run again", closer.backlog
             )
 
-    async def _leave(self, tasks: set[asyncio.Task[None]], end: float, *, recorded: bool) -> None:
+    async def _shut_down(self, tasks: set[asyncio.Task[None]], drain_deadline: float, *, recorded: bool) -> None:
         """Stop the remaining tasks, and mark the worker as stopped if all outcomes are ``recorded``.
 
         Wait only briefly for an unresponsive ledger.
         """
         loop = asyncio.get_running_loop()
-        last = max(end + LAST_S, loop.time() + MOMENT_S)
-        left = last - loop.time()
+        final_deadline = max(drain_deadline + LAST_S, loop.time() + MOMENT_S)
+        remaining_s = final_deadline - loop.time()
         await asyncio.gather(
-            asyncio.wait(tasks, timeout=left), self._slots.abandon(left), to_daemon_thread(self._heartbeat.stop, left)
+            asyncio.wait(tasks, timeout=remaining_s),
+            self._slots.abandon(remaining_s),
+            to_daemon_thread(self._heartbeat.stop, remaining_s),
         )
         if recorded:
             with contextlib.suppress(RedriveError, TimeoutError):
-                async with asyncio.timeout_at(last):
+                async with asyncio.timeout_at(final_deadline):
                     await self.report()
                     await self._ledger.retire_worker(self.number)
                     self.retired = True

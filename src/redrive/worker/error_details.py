@@ -56,10 +56,10 @@ def location_of(exc: BaseException, package: str) -> str | None:
 def _application_path(filename: str, parent: str, package: str) -> str | None:
     """Return a file's path from its import root, which is the same on every host, or None for library code."""
     file = PurePath(filename)
-    top = parent.partition(".")[0] or file.stem
+    top_package = parent.partition(".")[0] or file.stem
     is_generated = filename.startswith("<")
     is_library = file.is_relative_to(_STANDARD_LIBRARY) or not _INSTALLED.isdisjoint(file.parts)
-    if top == "redrive" or is_generated or (is_library and top != package):
+    if top_package == "redrive" or is_generated or (is_library and top_package != package):
         return None
     return PurePath(*parent.split("."), file.name).as_posix()
 

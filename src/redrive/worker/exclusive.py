@@ -23,8 +23,8 @@ class IdleBarrier:
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
-        self._began = self._until = self._not_before = 0.0
-        self._times = FIRST
+        self._wait_started_at = self._until = self._not_before = 0.0
+        self._backoff_factor = FIRST
         self.vain = False
         """Whether the last exclusive claim was empty, which means that the delivery is blocked."""
 
@@ -34,14 +34,14 @@ class IdleBarrier:
         if now < self._not_before:
             return False
         if now >= self._until:
-            self._began, self._until = now, now + within_s
+            self._wait_started_at, self._until = now, now + within_s
         return True
 
     def found(self, anything: bool) -> bool:
         """Record and return whether the worker claimed a delivery that must run alone. Back off if it did not."""
         self.vain = not anything
         if anything:
-            self._times = FIRST
+            self._backoff_factor = FIRST
         else:
             self._pause()
         self._until = 0.0
@@ -56,8 +56,8 @@ class IdleBarrier:
 
     def _pause(self) -> None:
         now = self._clock()
-        self._not_before = now + max(PAUSE_S, self._times * (now - self._began))
-        self._times = min(2 * self._times, MOST)
+        self._not_before = now + max(PAUSE_S, self._backoff_factor * (now - self._wait_started_at))
+        self._backoff_factor = min(2 * self._backoff_factor, MOST)
 
 
 class ExclusiveAttempts:
@@ -84,15 +84,15 @@ class ExclusiveAttempts:
 
     def heard(self, claimed: ClaimResult) -> bool:
         """Decide from a claim result whether the next delivery must run alone. Return whether due work was blocked."""
-        is_gated = claimed.closed and not self.is_next
+        is_blocked = claimed.closed and not self.is_next
         self._is_running = self.is_next and self._quiet.found(bool(claimed.leases))
         if not claimed.solo:
             self.is_next = False
-            return is_gated
-        others = False if self._on_solo is None else self._on_solo()
-        self.is_next = others is False and self._quiet.begin(self._within_s)
-        is_vain = others is None or (not others and self._quiet.vain)
-        return is_gated or (is_vain and not self.is_next)
+            return is_blocked
+        has_children = False if self._on_solo is None else self._on_solo()
+        self.is_next = has_children is False and self._quiet.begin(self._within_s)
+        is_futile = has_children is None or (not has_children and self._quiet.vain)
+        return is_blocked or (is_futile and not self.is_next)
 
     def goes_on(self, busy: int) -> bool:
         """Return whether the worker stays reserved for a delivery that must run alone, with ``busy`` attempts active.

@@ -30,7 +30,7 @@ def lease_clock() -> float:
     return time.monotonic() if _BOOTTIME is None else time.clock_gettime(_BOOTTIME)
 
 
-def _ahead(ledger_us: int) -> float:
+def _clock_offset(ledger_us: int) -> float:
     """Return the offset of ledger time from :func:`lease_clock`, in seconds. An increase reveals a clock jump."""
     return ledger_us / 1e6 - lease_clock()
 
@@ -76,9 +76,9 @@ class Heartbeat:
         self._held = held
         self._lease_s = lease_s
         self._check = check
-        self._refused = refused
-        self._lives = lives
-        self._dormant = dormant
+        self._on_version_error = refused
+        self._is_loop_alive = lives
+        self._is_dormant = dormant
         self._interval_s = min(lease_s / 3, MOST_S)
         self._failures = FailureStreak("heartbeat", random, logging.WARNING)
         self._retry_s = 0.0
@@ -86,14 +86,14 @@ class Heartbeat:
         self._grace_s = 1.25 * self._interval_s
         """Seconds within which every live worker completes a heartbeat: one interval plus a margin."""
         self._ledger_time = ledger_time
-        begun_us = ledger_time()
-        self._before_us = begun_us - round(self._grace_s * 1e6)
+        started_us = ledger_time()
+        self._before_start_us = started_us - round(self._grace_s * 1e6)
         """The ledger time one full heartbeat period before this worker started."""
-        self._last = lease_clock()
+        self._last_beat_at = lease_clock()
         """The time of the last successful heartbeat."""
-        self._ahead = _ahead(begun_us)
+        self._clock_offset = _clock_offset(started_us)
         """By how many seconds ledger time was ahead of :func:`lease_clock` when that beat began."""
-        self._since = self._last
+        self._since = self._last_beat_at
         """The time since which this worker has seen no ledger outage or forward clock jump."""
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run, name="redrive-heartbeat", daemon=True)
@@ -109,9 +109,13 @@ class Heartbeat:
         All live workers must have had time for a heartbeat since this worker started, since the last ledger outage or
         suspension of this process (which look the same), and since the last forward jump of ledger time.
         """
-        last, ahead, since = self._last, self._ahead, self._since  # read in reverse order of writing
-        is_set_forward = _ahead(ledger_us) > ahead + self._interval_s
-        is_settled = since + self._grace_s <= lease_clock() <= last + 2 * self._interval_s
+        last_beat_at, offset_s, stable_since = (
+            self._last_beat_at,
+            self._clock_offset,
+            self._since,
+        )  # read in reverse order of writing
+        is_set_forward = _clock_offset(ledger_us) > offset_s + self._interval_s
+        is_settled = stable_since + self._grace_s <= lease_clock() <= last_beat_at + 2 * self._interval_s
         return self.healthy and is_settled and not is_set_forward
 
     def lost_by(self, ledger_us: int) -> int:
@@ -120,7 +124,7 @@ class Heartbeat:
         This is ``ledger_us`` once :meth:`proves_loss` holds, and until then a time before this worker started. Without
         that fallback, a series of short-lived workers would each wait anew and never reap anything.
         """
-        return ledger_us if self.proves_loss(ledger_us) else self._before_us
+        return ledger_us if self.proves_loss(ledger_us) else self._before_start_us
 
     def start(self) -> None:
         """Start the heartbeat thread."""
@@ -138,11 +142,18 @@ class Heartbeat:
 
     def turn(self) -> None:
         """Send one heartbeat, update the health state and check the schema version."""
-        if not self._lives():
+        if not self._is_loop_alive():
             return
-        if self._dormant() and self.healthy and not self._held() and lease_clock() < self._last + 0.9 * MOST_S:
+        if (
+            self._is_dormant()
+            and self.healthy
+            and not self._held()
+            and lease_clock() < self._last_beat_at + 0.9 * MOST_S
+        ):
             return
-        ahead = _ahead(self._ledger_time())  # sample first, so the next heartbeat detects a jump during this one
+        offset_s = _clock_offset(
+            self._ledger_time()
+        )  # sample first, so the next heartbeat detects a jump during this one
         try:
             self.beat()
         except Exception as exc:
@@ -150,7 +161,7 @@ class Heartbeat:
             if isinstance(exc, LedgerUnavailable):
                 return
         else:
-            self._reached(ahead)
+            self._record_success(offset_s)
         self._check_schema()
 
     def pause(self) -> float:
@@ -162,13 +173,13 @@ class Heartbeat:
         with contextlib.suppress(Exception):
             self.beat()
 
-    def _reached(self, ahead: float) -> None:
+    def _record_success(self, offset_s: float) -> None:
         now = lease_clock()
         # After a gap, another live worker's leases may have expired. Give it time to reconnect and extend them.
-        if now > self._last + 1.5 * self._interval_s or ahead > self._ahead + self._interval_s:
+        if now > self._last_beat_at + 1.5 * self._interval_s or offset_s > self._clock_offset + self._interval_s:
             self._since = now
-        self._ahead = ahead
-        self._last = now
+        self._clock_offset = offset_s
+        self._last_beat_at = now
         self._failures.worked()
 
     def _check_schema(self) -> None:
@@ -178,21 +189,21 @@ class Heartbeat:
             self._check()
         except LedgerVersion as exc:
             self._check = None
-            if self._refused is not None:
-                self._refused(exc)
+            if self._on_version_error is not None:
+                self._on_version_error(exc)
         except Exception as exc:
             _log.debug("the ledger's schema could not be checked: %s", exc)
 
     def beat(self) -> None:
         """Extend every lease that is held now, and mark those that turn out to be lost."""
-        before = lease_clock()
-        held = self._held()
+        started_at = lease_clock()
+        held_leases = self._held()
         # A seq appears twice if it was claimed again after reaping or a failover. Only its latest lease can be valid.
-        newest = {key[0]: key for key in sorted((entry.key for entry in held), key=_START_AND_FENCE)}
-        lost, untouched = self._extend(list(newest.values()))
-        for entry in held:
+        newest_keys = {key[0]: key for key in sorted((entry.key for entry in held_leases), key=_START_AND_FENCE)}
+        lost, untouched = self._extend(list(newest_keys.values()))
+        for entry in held_leases:
             seq = entry.key[0]
-            if seq in lost or entry.key != newest[seq]:
+            if seq in lost or entry.key != newest_keys[seq]:
                 entry.lost = True
             elif seq not in untouched:
-                entry.valid_until = before + self._lease_s
+                entry.valid_until = started_at + self._lease_s

@@ -189,7 +189,7 @@ class JobHandler:
         if self.confirm is None:
             _log.error("handler %s has no confirm function, but the job's retry policy requires one", self.name)
             return OWN_FAULT
-        verdict = await self._ask(self.confirm, context, payload, guard)
+        verdict = await self._run_confirm(self.confirm, context, payload, guard)
         if verdict is not None:
             return verdict
         # None means that the lease appears to have expired. Still try to record the confirm function's result.
@@ -202,97 +202,99 @@ class JobHandler:
         pid = children.pid
         try:
             if not self.is_async:
-                return await self._in_thread(context, payload, guard)
+                return await self._call_in_thread(context, payload, guard)
             guard.start()
             if self.timeout_s is not None:
-                value = await self._within(self.timeout_s, self.function(context, payload))
+                value = await self._await_with_timeout(self.timeout_s, self.function(context, payload))
             elif (value := await self.function(context, payload)) is not None:
-                value = await _settled(value)
+                value = await _await_nested(value)
         except _TimedOut:
-            return await self._raised(context, TimeoutError(), timed_out=True)
+            return await self._outcome_of_error(context, TimeoutError(), timed_out=True)
         except (asyncio.CancelledError, KeyboardInterrupt):
             raise
         except BaseException as exc:
             if children.pid != pid:
                 children.exit_child(exc)
-            return await self._raised(context, exc)
+            return await self._outcome_of_error(context, exc)
         if children.pid != pid:
             children.exit_child()
         if value is None and context._outcome is None:
             return DELIVERED
-        return await self._returned(context, value)
+        return await self._outcome_of_return(context, value)
 
     @staticmethod
-    async def _within(seconds: float | None, work: Awaitable[Any]) -> Any:
+    async def _await_with_timeout(seconds: float | None, work: Awaitable[Any]) -> Any:
         """Await ``work``, raising :class:`_TimedOut` after ``seconds``. Its own ``TimeoutError`` passes through."""
         if seconds is None:
-            return await _settled(await work)
+            return await _await_nested(await work)
         try:
-            async with asyncio.timeout(seconds) as limit:
-                return await _settled(await work)
+            async with asyncio.timeout(seconds) as timeout:
+                return await _await_nested(await work)
         except TimeoutError:
-            if limit.expired():
+            if timeout.expired():
                 raise _TimedOut from None
             raise
 
-    async def _in_thread(self, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:
-        begun: list[float] = []
-        asked = time.monotonic()
+    async def _call_in_thread(self, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:
+        start_times: list[float] = []
+        queued_at = time.monotonic()
 
         def call() -> tuple[Any, BaseException | None]:
             try:
                 # The lease may have expired while waiting for a thread, or while the process was suspended.
                 if not guard.holds():
                     return _LEASE_GONE, None
-                if time.monotonic() >= asked + LATE_S and self.is_stopped(context._lease):
+                if time.monotonic() >= queued_at + LATE_S and self.is_stopped(context._lease):
                     return _STOPPED, None
                 with fresh_connections():
                     guard.start()
-                    begun.append(time.monotonic())
+                    start_times.append(time.monotonic())
                     return children.call(self.function, context, payload), None
             except BaseException as exc:
                 return None, exc
 
         work = functools.partial(contextvars.copy_context().run, call)
         try:
-            job = self._threads().start(work) if self.timeout_s is None else self._threads().submit(work)
+            future = self._threads().start(work) if self.timeout_s is None else self._threads().submit(work)
         except Exception as failure:
-            return self._not_called(context, failure)
-        value, exc = await (job if isinstance(job, asyncio.Future) else self._timed(job, begun, guard))
+            return self._defer_uncalled(context, failure)
+        value, exc = await (
+            future if isinstance(future, asyncio.Future) else self._wait_for_thread(future, start_times, guard)
+        )
         if value is _LEASE_GONE:
             return None
         if value is _STOPPED:
             return THROTTLED
         if exc is not None:
-            return await self._raised(context, exc) if begun else self._not_called(context, exc)
+            return await self._outcome_of_error(context, exc) if start_times else self._defer_uncalled(context, exc)
         if value is not None:
-            left = None if self.timeout_s is None else begun[0] + self.timeout_s - time.monotonic()
-            value = await self._within(left, _settled(value))
-        return await self._returned(context, value)
+            remaining_s = None if self.timeout_s is None else start_times[0] + self.timeout_s - time.monotonic()
+            value = await self._await_with_timeout(remaining_s, _await_nested(value))
+        return await self._outcome_of_return(context, value)
 
-    async def _timed(self, job: Future[T], begun: list[float], guard: LeaseGuard) -> T:
+    async def _wait_for_thread(self, thread_future: Future[T], start_times: list[float], guard: LeaseGuard) -> T:
         """Wait for a thread. If it exceeds the timeout, raise :class:`_TimedOut` once it has returned."""
         assert self.timeout_s is not None
-        future = asyncio.wrap_future(job)
-        left = self.timeout_s
+        future = asyncio.wrap_future(thread_future)
+        remaining_s = self.timeout_s
         try:
-            while not (await asyncio.wait({future}, timeout=left))[0]:
+            while not (await asyncio.wait({future}, timeout=remaining_s))[0]:
                 # The timeout starts when a thread picks up the job.
-                left = begun[0] + self.timeout_s - time.monotonic() if begun else self.timeout_s
-                if left <= 0:
+                remaining_s = start_times[0] + self.timeout_s - time.monotonic() if start_times else self.timeout_s
+                if remaining_s <= 0:
                     # A thread cannot be stopped. Recording the outcome now would let a retry run beside it.
                     guard.occupy(future)
-                    self._threads().replace(job)
+                    self._threads().replace(thread_future)
                     await future
                     raise _TimedOut
         except asyncio.CancelledError:
-            job.cancel()
+            thread_future.cancel()
             raise
         return future.result()
 
-    def _not_called(self, context: Context, exc: BaseException) -> Outcome:
+    def _defer_uncalled(self, context: Context, exc: BaseException) -> Outcome:
         """Log an internal failure to call the handler, such as running out of threads, and defer the job."""
-        self._tell(logging.ERROR, context, "could not be called", exc)
+        self._log_failure(logging.ERROR, context, "could not be called", exc)
         return OWN_FAULT
 
     def is_stopped(self, lease: Lease) -> bool:
@@ -303,35 +305,37 @@ class JobHandler:
             _log.warning("could not check whether handler %s is paused: %s", self.name, exc)
             return False
 
-    async def _returned(self, context: Context, value: object) -> Outcome | None:
-        if value is not None and (meant := instead_of_result(value)) is not None:
-            return await self._raised(context, meant)
-        closed = context._outcome
-        if closed is None:
+    async def _outcome_of_return(self, context: Context, value: object) -> Outcome | None:
+        if value is not None and (implied_error := instead_of_result(value)) is not None:
+            return await self._outcome_of_error(context, implied_error)
+        recorded_outcome = context._outcome
+        if recorded_outcome is None:
             return DELIVERED if value is None else context._with_result(DELIVERED, value)
-        if self.store_result and value is not None and closed.result is None:
-            self._tell(logging.WARNING, context, "returned a value too late to store; use complete_in(result=...)")
+        if self.store_result and value is not None and recorded_outcome.result is None:
+            self._log_failure(logging.WARNING, context, "returned a value too late to store; use complete_in(result=...)")
         if await self._was_closed(context._lease):
-            return closed
-        self._tell(logging.ERROR, context, "called complete_in, and its transaction was never committed")
+            return recorded_outcome
+        self._log_failure(logging.ERROR, context, "called complete_in, and its transaction was never committed")
         return RAISED
 
-    async def _raised(self, context: Context, exc: BaseException, *, timed_out: bool = False) -> Outcome | None:
+    async def _outcome_of_error(
+        self, context: Context, exc: BaseException, *, timed_out: bool = False
+    ) -> Outcome | None:
         if context._outcome is not None and await self._was_closed(context._lease):
-            self._tell(logging.ERROR, context, "raised after its outcome was committed", exc)
+            self._log_failure(logging.ERROR, context, "raised after its outcome was committed", exc)
             return context._outcome
         if timed_out:
             return TIMED_OUT
         signal = exc
         if not isinstance(exc, SIGNALS):
-            for kind in type(exc).__mro__:
-                if kind in self._outcomes:
-                    signal = self._outcomes[kind]
+            for exc_type in type(exc).__mro__:
+                if exc_type in self._outcomes:
+                    signal = self._outcomes[exc_type]
                     break
             else:
-                self._tell(logging.WARNING, context, "raised", exc)
+                self._log_failure(logging.WARNING, context, "raised", exc)
         elif isinstance(exc, Permanent) and exc.reason:
-            self._tell(logging.WARNING, context, f"gave up: {exc.reason}")
+            self._log_failure(logging.WARNING, context, f"gave up: {exc.reason}")
         is_interrupted = self.is_interrupted(context, exc)
         return self._with_details(database_outage(context.attempt) if is_interrupted else outcome_of(signal), exc)
 
@@ -350,55 +354,59 @@ class JobHandler:
             message = message_of(exc)
         location = location_of(exc, self._package)
         if outcome is RAISED and message is None:
-            return _raised_at(error, location)
+            return _unhandled_outcome(error, location)
         return replace(outcome, error=error, location=location, message=message)
 
-    def _tell(self, level: int, context: Context, what: str, exc: BaseException | None = None) -> None:
+    def _log_failure(self, level: int, context: Context, message: str, exc: BaseException | None = None) -> None:
         if _log.isEnabledFor(level):
-            _log.log(level, "%s: handler %s %s", context.delivery_id, self.name, what, exc_info=exc)
+            _log.log(level, "%s: handler %s %s", context.delivery_id, self.name, message, exc_info=exc)
 
-    async def _ask(self, confirm: ConfirmFunction, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:
+    async def _run_confirm(
+        self, confirm: ConfirmFunction, context: Context, payload: Any, guard: LeaseGuard
+    ) -> Outcome | None:
         """Call the confirm function. Return None if no earlier attempt took effect and the job may run."""
-        begun: list[bool] = []
+        start_flags: list[bool] = []
 
-        def ask() -> Any:
+        def call_confirm() -> Any:
             guard.start()
-            begun.append(True)
+            start_flags.append(True)
             return confirm(context, payload)
 
-        async def answer() -> Any:
-            return await _settled(ask() if is_async(confirm) else await self._asked(ask, guard))
+        async def get_result() -> Any:
+            return await _await_nested(
+                call_confirm() if is_async(confirm) else await self._confirm_in_thread(call_confirm, guard)
+            )
 
-        verdict = await ask_confirm(answer, self.timeout_s, _log, f"{context.delivery_id}: handler {self.name}")
-        return verdict if begun else OWN_FAULT  # no thread was available
+        verdict = await ask_confirm(get_result, self.timeout_s, _log, f"{context.delivery_id}: handler {self.name}")
+        return verdict if start_flags else OWN_FAULT  # no thread was available
 
-    async def _asked(self, ask: Callable[[], Any], guard: LeaseGuard) -> Any:
+    async def _confirm_in_thread(self, call_confirm: Callable[[], Any], guard: LeaseGuard) -> Any:
         """Run a sync confirm function in a thread."""
 
         def call() -> tuple[Any, BaseException | None]:
             try:
                 with fresh_connections():
-                    return ask(), None
+                    return call_confirm(), None
             except BaseException as exc:
                 return None, exc
 
         pool = self._threads()
-        job = pool.submit(call)
-        future = asyncio.wrap_future(job)
+        thread_future = pool.submit(call)
+        future = asyncio.wrap_future(thread_future)
         try:
-            there, exc = await asyncio.shield(future)
+            confirm_result, exc = await asyncio.shield(future)
         except asyncio.CancelledError:
-            if not job.cancel():
+            if not thread_future.cancel():
                 guard.occupy(future)
-                pool.replace(job)
+                pool.replace(thread_future)
             raise
         if exc is not None:
             raise exc
-        return there
+        return confirm_result
 
 
 @functools.lru_cache(maxsize=256)
-def _raised_at(error: str | None, location: str | None) -> Outcome:
+def _unhandled_outcome(error: str | None, location: str | None) -> Outcome:
     """Return the outcome of an unhandled exception. It is cached because an outage repeats one failure many times."""
     return replace(RAISED, error=error, location=location)
 
@@ -407,7 +415,7 @@ class _TimedOut(Exception):
     """The handler exceeded its timeout."""
 
 
-async def _settled(value: Any) -> Any:
+async def _await_nested(value: Any) -> Any:
     """Await any awaitable or future that a handler returned, because its work may not have started yet."""
     while value is not None:
         if isinstance(value, Future):
@@ -420,10 +428,10 @@ async def _settled(value: Any) -> Any:
 
 def is_async(function: Callable[..., Any]) -> bool:
     """Return whether ``function`` is a coroutine function or has an async ``__call__``."""
-    return any(map(inspect.iscoroutinefunction, _called(function)))
+    return any(map(inspect.iscoroutinefunction, _call_targets(function)))
 
 
-def _called(function: object) -> tuple[object, object]:
+def _call_targets(function: object) -> tuple[object, object]:
     """Return the object and its type's ``__call__`` method."""
     return function, getattr(type(function), "__call__", None)  # noqa: B004 - not a callable() test
 
@@ -434,8 +442,10 @@ def check_function(function: object, param: str = "handler") -> None:
     A signature that cannot accept ``(context, payload)`` is only a warning, because an application that runs no worker
     may register a placeholder.
     """
-    generates = any(inspect.isgeneratorfunction(x) or inspect.isasyncgenfunction(x) for x in _called(function))
-    if generates or not callable(function):
+    is_generator = any(
+        inspect.isgeneratorfunction(target) or inspect.isasyncgenfunction(target) for target in _call_targets(function)
+    )
+    if is_generator or not callable(function):
         raise ConfigError(f"{param} must be a function (context, payload) and not a generator", param=param)
     try:
         signature = inspect.signature(function, follow_wrapped=False)  # a decorator may supply arguments

@@ -15,18 +15,18 @@ class Lanes:
 
     def __init__(self, share: float) -> None:
         self._share = share
-        self._retry = 0.0
-        self._redrive = 0.0
+        self._retry_credit = 0.0
+        self._replay_credit = 0.0
         """Each lane's accumulated credit, in leases."""
 
     def wants(self, count: int) -> LaneDemand:
         """Choose whether the next claim of ``count`` deliveries prefers first attempts, retries or replays."""
-        self._retry += count * self._share / 2
-        self._redrive += count * self._share / 2
-        if max(self._retry, self._redrive) < count / 2 or not self._share:
+        self._retry_credit += count * self._share / 2
+        self._replay_credit += count * self._share / 2
+        if max(self._retry_credit, self._replay_credit) < count / 2 or not self._share:
             return LaneDemand(count)
-        if self._retry >= self._redrive:
-            self._retry -= count
+        if self._retry_credit >= self._replay_credit:
+            self._retry_credit -= count
             return LaneDemand(0, count, 0)
-        self._redrive -= count
+        self._replay_credit -= count
         return LaneDemand(0, 0, count)

@@ -24,36 +24,40 @@ class LoopWatchdog:
     """
 
     def __init__(self, patience_s: float, *, alone: bool = False) -> None:
-        self._patience_s = patience_s
-        self._alone = alone
+        self._timeout_s = patience_s
+        self._is_isolated = alone
         self._loop = asyncio.get_running_loop()
         self._thread = threading.get_ident()
-        self._asked: float | None = None
+        self._ping_sent_at: float | None = None
         """When the unanswered ping was sent, or None."""
         self._reported = False
 
     def lives(self) -> bool:
         """Ping the event loop, and return False if a previous ping is overdue."""
         now = time.monotonic()
-        if self._asked is None:
-            self._asked, self._reported = now, False
+        if self._ping_sent_at is None:
+            self._ping_sent_at, self._reported = now, False
             with contextlib.suppress(RuntimeError):  # the loop is closed
-                self._loop.call_soon_threadsafe(self._answer)
+                self._loop.call_soon_threadsafe(self._on_ping)
             return True
-        if now <= self._asked + self._patience_s:
+        if now <= self._ping_sent_at + self._timeout_s:
             return True
         if not self._reported:
             self._reported = True
-            self._tell(now - self._asked)
+            self._warn_blocked(now - self._ping_sent_at)
         return False
 
-    def _answer(self) -> None:
-        self._asked = None
+    def _on_ping(self) -> None:
+        self._ping_sent_at = None
 
-    def _tell(self, seconds: float) -> None:
+    def _warn_blocked(self, seconds: float) -> None:
         frame = sys._current_frames().get(self._thread)
-        at = "?" if frame is None else "{0.filename}:{0.lineno} ({0.name})".format(traceback.extract_stack(frame)[-1])
-        then = "exiting" if self._alone else "leases will not be extended until it resumes"
-        _log.critical("the worker's event loop has been blocked for %.0f s, now at %s: %s", seconds, at, then)
-        if self._alone:
+        location = (
+            "?" if frame is None else "{0.filename}:{0.lineno} ({0.name})".format(traceback.extract_stack(frame)[-1])
+        )
+        consequence = "exiting" if self._is_isolated else "leases will not be extended until it resumes"
+        _log.critical(
+            "the worker's event loop has been blocked for %.0f s, now at %s: %s", seconds, location, consequence
+        )
+        if self._is_isolated:
             os._exit(os.EX_SOFTWARE)

@@ -44,12 +44,12 @@ def in_thread(function: Callable[[threading.Event], T]) -> Callable[[], Awaitabl
 
     async def run() -> T:
         stop = threading.Event()
-        working = asyncio.create_task(to_daemon_thread(function, stop))
+        task = asyncio.create_task(to_daemon_thread(function, stop))
         try:
-            return await asyncio.shield(working)
+            return await asyncio.shield(task)
         finally:
             stop.set()
-            await asyncio.wait([working])
+            await asyncio.wait([task])
 
     return run
 
@@ -78,16 +78,16 @@ class Maintenance:
 
     async def _repeat(self, job: MaintenanceTask) -> None:
         failures = FailureStreak(job.name, self._random)
-        pause = min(job.every_s, START_S) * (0.5 + self._random())
+        pause_s = min(job.every_s, START_S) * (0.5 + self._random())
         while True:
-            await _wait(pause, job.urgent)
-            pause = job.every_s * (0.5 + self._random())
+            await _wait(pause_s, job.urgent)
+            pause_s = job.every_s * (0.5 + self._random())
             try:
                 if not await self._has_turn(job):
                     continue
                 await job.run()
             except Exception as exc:
-                pause = max(pause, failures.failed(exc))
+                pause_s = max(pause_s, failures.failed(exc))
             else:
                 failures.worked()
 

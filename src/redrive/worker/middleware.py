@@ -44,26 +44,28 @@ class Chain(contextlib.ExitStack):
             self.push(entered.pop_all())
 
     @contextlib.contextmanager
-    def _layer(self, steps: Generator[None, Any, object]) -> Iterator[None]:
+    def _layer(self, generator: Generator[None, Any, object]) -> Iterator[None]:
         try:
-            next(steps)
+            next(generator)
         except StopIteration:
-            raise ConfigError(f"middleware {name_of(steps)} returned without yielding; it must yield once") from None
+            raise ConfigError(
+                f"middleware {name_of(generator)} returned without yielding; it must yield once"
+            ) from None
         try:
             yield
         except BaseException as exc:
-            self._resume(steps, exc)
+            self._resume(generator, exc)
             raise
-        self._resume(steps, None)
+        self._resume(generator, None)
 
-    def _resume(self, steps: Generator[None, Any, object], error: BaseException | None) -> None:
+    def _resume(self, generator: Generator[None, Any, object], error: BaseException | None) -> None:
         try:
             if error is None:
-                steps.send(self.result)
+                generator.send(self.result)
             else:
-                steps.throw(error)
-            _log.error("middleware %s yielded twice; it must yield once", name_of(steps))
-            steps.close()
+                generator.throw(error)
+            _log.error("middleware %s yielded twice; it must yield once", name_of(generator))
+            generator.close()
         except StopIteration:
             pass
         except (Exception, SystemExit) as exc:
@@ -71,7 +73,9 @@ class Chain(contextlib.ExitStack):
                 return
             if isinstance(exc, self._overrides) and not isinstance(error, asyncio.CancelledError):
                 raise
-            _log.error("middleware %s raised after its yield; the outcome is unchanged", name_of(steps), exc_info=exc)
+            _log.error(
+                "middleware %s raised after its yield; the outcome is unchanged", name_of(generator), exc_info=exc
+            )
 
 
 def with_middleware(job: JobHandler, middleware: Sequence[Middleware]) -> JobHandler:

@@ -17,29 +17,31 @@ RAISED: Final = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR)
 TIMED_OUT: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_TIMEOUT)
 _UNKNOWN: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_ERROR)
 SIGNALS: Final = (Retry, Snooze, Permanent, NoOp, Unknown)
-_NOT_RUN: Final = (GeneratorType, AsyncGeneratorType, map, filter)
+_LAZY_TYPES: Final = (GeneratorType, AsyncGeneratorType, map, filter)
 """Lazy iterators, which do no work unless consumed."""
 
 
 def check_outcomes(outcomes: object) -> dict[type[BaseException], Retry | Permanent | NoOp | Unknown]:
     """Validate a handler's ``outcomes`` mapping and return a copy. Raise :class:`ConfigError` if it is invalid."""
-    found: dict[type[BaseException], Retry | Permanent | NoOp | Unknown] = {}
-    for kind, signal in dict(outcomes).items() if isinstance(outcomes, Mapping) else ():
-        if not (isinstance(kind, type) and issubclass(kind, BaseException)):
+    validated: dict[type[BaseException], Retry | Permanent | NoOp | Unknown] = {}
+    for exc_type, signal in dict(outcomes).items() if isinstance(outcomes, Mapping) else ():
+        if not (isinstance(exc_type, type) and issubclass(exc_type, BaseException)):
             raise ConfigError("the keys of outcomes must be exception types", param="outcomes")
         if not isinstance(signal, SIGNALS):
             raise ConfigError(
                 "each value of outcomes must be an instance: Retry(), Permanent(...), NoOp() or Unknown()",
                 param="outcomes",
             )
-        found[kind] = signal
-    return found
+        validated[exc_type] = signal
+    return validated
 
 
 def error_name(exc: BaseException) -> str:
     """Return the exception's class name as it appears in a traceback."""
-    kind = type(exc)
-    return (kind.__qualname__ if kind.__module__ == "builtins" else f"{kind.__module__}.{kind.__qualname__}")[:200]
+    exc_type = type(exc)
+    return (
+        exc_type.__qualname__ if exc_type.__module__ == "builtins" else f"{exc_type.__module__}.{exc_type.__qualname__}"
+    )[:200]
 
 
 def outcome_of(signal: BaseException) -> Outcome:
@@ -78,7 +80,7 @@ def instead_of_result(value: object) -> BaseException | None:
             raise value  # treat "return Retry()" and "return Retry" like "raise"
         except BaseException as exc:
             return exc
-    if isinstance(value, _NOT_RUN):
+    if isinstance(value, _LAZY_TYPES):
         return TypeError(f"the handler returned a {type(value).__name__}, whose work never ran: loop over it")
     if inspect.isroutine(value):
         return TypeError("the handler returned a function that it did not call: are parentheses missing?")
@@ -93,10 +95,10 @@ async def ask_confirm(
     ``whose`` prefixes the log message if the function raises or times out.
     """
     try:
-        async with asyncio.timeout(within_s) as limit:
+        async with asyncio.timeout(within_s) as timeout:
             return confirmed(await ask())
     except Exception as exc:
-        if limit.expired():
+        if timeout.expired():
             log.error("%s has a confirm function that timed out after %g s", whose, within_s)
         else:
             log.error("%s has a confirm function that raised", whose, exc_info=exc)

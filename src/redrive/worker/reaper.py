@@ -27,12 +27,12 @@ async def reap(
     ``lost_by`` protects expired leases whose workers may be alive (see :meth:`WorkLedger.reap`). ``random`` returns a
     float in [0, 1).
     """
-    more = True
-    while more and await ledger.overdue():
+    has_more = True
+    while has_more and await ledger.overdue():
         # Record this worker's own outcomes first, so that a finished attempt is not reaped as lost.
         await closer.caught_up()
-        done = await ledger.reap(REAP_BATCH, [random() for _ in range(REAP_BATCH)], routes, lost_by)
-        if done.expired_leases:
-            _log.warning("%d leases had expired: their workers were lost", done.expired_leases)
-        reaped(done)
-        more = done.more
+        result = await ledger.reap(REAP_BATCH, [random() for _ in range(REAP_BATCH)], routes, lost_by)
+        if result.expired_leases:
+            _log.warning("%d leases had expired: their workers were lost", result.expired_leases)
+        reaped(result)
+        has_more = result.more

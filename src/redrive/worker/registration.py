@@ -20,13 +20,13 @@ _log = logging.getLogger("redrive.worker")
 
 async def unless(stopping: asyncio.Event, work: Awaitable[T]) -> T | None:
     """Return the result of ``work``, or cancel it and return None as soon as ``stopping`` is set."""
-    working, stopped = asyncio.ensure_future(work), asyncio.create_task(stopping.wait())
+    work_task, stop_task = asyncio.ensure_future(work), asyncio.create_task(stopping.wait())
     try:
-        await asyncio.wait({working, stopped}, return_when=asyncio.FIRST_COMPLETED)
-        return working.result() if working.done() else None
+        await asyncio.wait({work_task, stop_task}, return_when=asyncio.FIRST_COMPLETED)
+        return work_task.result() if work_task.done() else None
     finally:
-        working.cancel()
-        stopped.cancel()
+        work_task.cancel()
+        stop_task.cancel()
 
 
 async def registered(

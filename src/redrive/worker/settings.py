@@ -86,22 +86,22 @@ class WorkerSettings:
         handlers: Sequence[str] = (),
         exclude_handlers: Sequence[str] = (),
     ) -> None:
-        put = object.__setattr__  # the dataclass is frozen
-        put(self, "slots", slots)
-        put(self, "lease_s", seconds(lease_s, "lease"))
-        put(self, "reap_s", seconds(reap_s, "reap"))
-        put(self, "poll_s", seconds(poll_s, "poll"))
-        put(self, "drain_s", seconds(drain_s, "drain"))
-        put(self, "threads", threads)
-        put(self, "retry_share", retry_share)
-        put(self, "solo_children", solo_children)
-        put(self, "solo_app", solo_app)
-        put(self, "breaker", breaker)
-        put(self, "spare_slots", spare_slots)
-        put(self, "app_version", None if app_version is None else check_label(app_version, "app_version"))
+        set_field = object.__setattr__  # the dataclass is frozen
+        set_field(self, "slots", slots)
+        set_field(self, "lease_s", seconds(lease_s, "lease"))
+        set_field(self, "reap_s", seconds(reap_s, "reap"))
+        set_field(self, "poll_s", seconds(poll_s, "poll"))
+        set_field(self, "drain_s", seconds(drain_s, "drain"))
+        set_field(self, "threads", threads)
+        set_field(self, "retry_share", retry_share)
+        set_field(self, "solo_children", solo_children)
+        set_field(self, "solo_app", solo_app)
+        set_field(self, "breaker", breaker)
+        set_field(self, "spare_slots", spare_slots)
+        set_field(self, "app_version", None if app_version is None else check_label(app_version, "app_version"))
         for name, patterns in (("handlers", handlers), ("exclude_handlers", exclude_handlers)):
-            listed = (patterns,) if isinstance(patterns, str) else patterns
-            put(self, name, tuple(check_label(pattern, name) for pattern in listed))
+            pattern_list = (patterns,) if isinstance(patterns, str) else patterns
+            set_field(self, name, tuple(check_label(pattern, name) for pattern in pattern_list))
         self._check()
 
     def _check(self) -> None:
@@ -131,8 +131,8 @@ class WorkerSettings:
 
     def for_threads(self) -> WorkerSettings:
         """Return these settings with the default slot count for sync handlers, unless slots or threads are set."""
-        few = isinstance(self.slots, _DefaultValue) and self.threads is None
-        return replace(self, slots=SLOTS_OF_THREADS) if few else self
+        uses_default_slots = isinstance(self.slots, _DefaultValue) and self.threads is None
+        return replace(self, slots=SLOTS_OF_THREADS) if uses_default_slots else self
 
     @property
     def children(self) -> int:

@@ -33,7 +33,7 @@ from redrive.worker.slot import RunningAttempt
 from redrive.worker.stuck import StuckAttempts
 from redrive.worker.tally import WorkerStatistics
 
-_CLOSED: Final = Flag.CLOSED_IN_HANDLER.value
+_CLOSED_IN_HANDLER: Final = Flag.CLOSED_IN_HANDLER.value
 _log = logging.getLogger("redrive.worker")
 
 
@@ -64,8 +64,8 @@ class Slots:
         self._ledger = ledger
         self._handlers = dict(handlers)
         self._close = close
-        self._emptied = emptied
-        self._ended = ended
+        self._on_empty = emptied
+        self._on_attempt_ended = ended
         self._renew = renew
         self._renewal: asyncio.Task[None] | None = None
         self._random = random
@@ -86,7 +86,7 @@ class Slots:
     @property
     def handlers(self) -> int:
         """The number of attempts running application code, including timed-out threads."""
-        return sum(runs_user_code(one.lease.handler) for one in self.running.values())
+        return sum(runs_user_code(entry.lease.handler) for entry in self.running.values())
 
     def for_others(self) -> tuple[int, list[tuple[str, str]]]:
         """Return how many spare slots to fill, and the ``(handler, destination)`` pairs to exclude.
@@ -94,11 +94,11 @@ class Slots:
         A pair is excluded if it occupies at least as many slots as remain. Only half of the remaining slots are
         offered, to leave some for the next destination.
         """
-        left = self.free + self._spare
-        if left <= 0:
+        available = self.free + self._spare
+        if available <= 0:
             return 0, []
-        held = Counter((one.lease.handler, one.lease.destination) for one in self.running.values())
-        return -(-left // 2), [whose for whose, count in held.items() if count >= left]
+        running_counts = Counter((entry.lease.handler, entry.lease.destination) for entry in self.running.values())
+        return -(-available // 2), [pair for pair, count in running_counts.items() if count >= available]
 
     @property
     def busy(self) -> bool:
@@ -117,7 +117,7 @@ class Slots:
 
     def all_stuck_since(self, since: float) -> bool:
         """Return whether all running attempts, if any, were found stuck past their timeout by the time ``since``."""
-        return sum(found <= since for found in self.stuck.entries.values()) == len(self.running)
+        return sum(stuck_at <= since for stuck_at in self.stuck.entries.values()) == len(self.running)
 
     def held(self) -> list[RunningAttempt]:
         """Return the leases to extend. Thread-safe."""
@@ -196,15 +196,15 @@ class Slots:
         self.running.pop(entry.key, None)
         self.stuck.entries.pop(entry, None)
         self.freed.set()
-        self._ended(entry.lease)
+        self._on_attempt_ended(entry.lease)
         if not self.running:
             self._empty.set()
-            self._emptied()
+            self._on_empty()
 
     async def _execute(self, entry: RunningAttempt) -> None:
         lease = entry.lease
         logs.begin(lease)
-        begun = time.monotonic()
+        started_at = time.monotonic()
         try:
             try:
                 hit("execute.before")
@@ -214,13 +214,13 @@ class Slots:
                 # If the worker cancelled this task, it is responsible for recording any outcome.
                 if entry.dropped or isinstance(exc, KeyboardInterrupt):
                     raise
-                outcome = _after_error(entry, exc)
+                outcome = _outcome_after_error(entry, exc)
             if outcome is not None:
                 # Withdrawing also prevents a queued thread from starting the handler.
                 if outcome.kind in UNCHARGED and not entry.withdraw() and entry.started:
                     _log.error("handler %s reported %s after starting; the attempt counts", lease.handler, outcome.kind)
                     outcome = RAISED
-                self._finish(entry, outcome, int((time.monotonic() - begun) * 1e6))
+                self._finish(entry, outcome, int((time.monotonic() - started_at) * 1e6))
         finally:
             # Remove the entry only after queueing its outcome, so that the heartbeat always finds the lease.
             self._release(entry)
@@ -231,7 +231,7 @@ class Slots:
             entry.on_unknown = (await self._ledger.policy(lease.policy_version)).on_unknown
         handler = self._handlers[lease.handler]
         outcome = await handler.execute(lease, entry)
-        while outcome is None and await self._is_ours(entry):
+        while outcome is None and await self._confirm_lease(entry):
             outcome = await handler.execute(lease, entry)
         if entry.occupied is not None:
             await entry.occupied
@@ -239,7 +239,7 @@ class Slots:
             return INTERRUPTED  # ownership is unconfirmed, but nothing has started
         return outcome
 
-    async def _is_ours(self, entry: RunningAttempt) -> bool:
+    async def _confirm_lease(self, entry: RunningAttempt) -> bool:
         """Renew an unstarted lease that appears expired, and return whether it is still held.
 
         The worker times a lease from when it sent the claim, which may have waited a long time for a lock.
@@ -251,34 +251,38 @@ class Slots:
                 return True
             if self._renewal is None:
                 self._renewal = asyncio.create_task(to_daemon_thread(self._renew))
-                self._renewal.add_done_callback(self._renewed)
+                self._renewal.add_done_callback(self._on_renewed)
             await asyncio.shield(self._renewal)
         return entry.holds()
 
-    def _renewed(self, renewal: asyncio.Task[None]) -> None:
+    def _on_renewed(self, renewal: asyncio.Task[None]) -> None:
         self._renewal = None
 
     def _finish(self, entry: RunningAttempt, outcome: Outcome, duration_us: int) -> None:
         lease = entry.lease
         self.tally.ended(lease, outcome, duration_us)
-        if outcome.flags._value_ & _CLOSED:  # the raw value avoids slow Flag operations
+        if outcome.flags._value_ & _CLOSED_IN_HANDLER:  # the raw value avoids slow Flag operations
             return  # the handler has already recorded the outcome
-        u = 0.0
+        jitter = 0.0
         if outcome.kind not in SUCCESS:
             if self._blocks.learn(lease, outcome):
                 self._throttle(entry)
-            u = self._random()
-        self._close(AttemptCompletion.of(lease, outcome, u, duration_us))
+            jitter = self._random()
+        self._close(AttemptCompletion.of(lease, outcome, jitter, duration_us))
 
-    def _throttle(self, told: RunningAttempt) -> None:
+    def _throttle(self, throttled_entry: RunningAttempt) -> None:
         """Requeue unstarted deliveries to a destination that is rate limiting us, without counting an attempt."""
-        for other in list(self.running.values()):
-            if other is not told and self._blocks.together(told.lease, other.lease) and other.withdraw():
-                other.drop()
-                self._finish(other, THROTTLED, 0)
+        for other_entry in list(self.running.values()):
+            if (
+                other_entry is not throttled_entry
+                and self._blocks.together(throttled_entry.lease, other_entry.lease)
+                and other_entry.withdraw()
+            ):
+                other_entry.drop()
+                self._finish(other_entry, THROTTLED, 0)
 
 
-def _after_error(entry: RunningAttempt, exc: BaseException) -> Outcome:
+def _outcome_after_error(entry: RunningAttempt, exc: BaseException) -> Outcome:
     """Return the outcome of an attempt whose task raised instead of returning one."""
     handler = entry.lease.handler
     if not entry.withdraw():

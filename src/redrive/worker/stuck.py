@@ -36,8 +36,8 @@ class StuckAttempts:
 
     def scan(self, running: Iterable[RunningAttempt], now: float) -> None:
         """Find and log newly stuck attempts. A periodic scan saves every attempt the cost of a timer."""
-        timed = (entry for entry in running if entry.started and entry.lease.handler in self._timeouts)
-        self._first_seen = {entry: self._first_seen.get(entry, now) for entry in timed}
+        timed_entries = (entry for entry in running if entry.started and entry.lease.handler in self._timeouts)
+        self._first_seen = {entry: self._first_seen.get(entry, now) for entry in timed_entries}
         for entry, since in self._first_seen.items():
             name = entry.lease.handler
             timeout_s = self._timeouts[name]

@@ -27,7 +27,7 @@ class WorkerStatistics:
 
     def __init__(self) -> None:
         self._probes: set[int] = set()
-        self._asking: dict[str, tuple[int, int]] = {}
+        self._recently_failing: dict[str, tuple[int, int]] = {}
         """For each recently failing destination: the reports remaining and the count of rejected credentials."""
         self.urgent = asyncio.Event()
         """Set when a circuit breaker probe finishes, to trigger an immediate report."""
@@ -36,25 +36,25 @@ class WorkerStatistics:
 
     def _clear(self) -> None:
         self._tenants: dict[str, list[int]] = {}
-        self._claims = self._empty = self._lock_wait_us = 0
+        self._claims = self._empty_claims = self._lock_wait_us = 0
 
     def claimed(self, claimed: ClaimResult) -> None:
         """Count a claim, with each tenant's leases and queue wait time."""
         self._claims += 1
-        self._empty += not claimed.leases
+        self._empty_claims += not claimed.leases
         self._lock_wait_us += claimed.lock_wait_us
         self._probes |= claimed.probes
         tenants = self._tenants
-        for lease, dwell in zip(claimed.leases, claimed.dwells, strict=True):
+        for lease, queue_wait_us in zip(claimed.leases, claimed.dwells, strict=True):
             name = lease.tenant if lease.tenant in tenants or len(tenants) < TENANTS else ""
-            found = tenants.get(name)
-            if found is None:
-                tenants[name] = [1, dwell, dwell]
+            tenant_counts = tenants.get(name)
+            if tenant_counts is None:
+                tenants[name] = [1, queue_wait_us, queue_wait_us]
             else:
-                found[0] += 1
-                found[1] += dwell
-                if dwell > found[2]:
-                    found[2] = dwell
+                tenant_counts[0] += 1
+                tenant_counts[1] += queue_wait_us
+                if queue_wait_us > tenant_counts[2]:
+                    tenant_counts[2] = queue_wait_us
 
     def ended(self, lease: Lease, outcome: Outcome, duration_us: int) -> None:
         """Count a finished attempt."""
@@ -69,24 +69,30 @@ class WorkerStatistics:
     def take(self) -> WorkerReport | None:
         """Return a report and reset the counters, or return None if there is nothing to report."""
         destinations = self.counts.destinations()
-        told = {one.destination for one in destinations}
+        reported_names = {tally.destination for tally in destinations}
         destinations += [
             DestinationTally(name, 0, 0, None, None, refused)
-            for name, (_, refused) in self._asking.items()
-            if name not in told
+            for name, (_, refused) in self._recently_failing.items()
+            if name not in reported_names
         ]
-        left = {name: (asks - 1, refused) for name, (asks, refused) in self._asking.items() if asks > 1}
-        self._asking = left | {one.destination: (ASKS, one.refused) for one in destinations if one.failed}
-        if not (self.counts or self._tenants or destinations or self._claims > self._empty):
-            self._claims = self._empty = 0
+        still_failing = {
+            name: (reports_left - 1, refused)
+            for name, (reports_left, refused) in self._recently_failing.items()
+            if reports_left > 1
+        }
+        self._recently_failing = still_failing | {
+            tally.destination: (ASKS, tally.refused) for tally in destinations if tally.failed
+        }
+        if not (self.counts or self._tenants or destinations or self._claims > self._empty_claims):
+            self._claims = self._empty_claims = 0
             return None
         tenants = [TenantTally(name, *counts) for name, counts in self._tenants.items()]
         ends, succeeded = self.counts.take()
-        done = WorkerReport(
+        report = WorkerReport(
             tenants,
             destinations,
             self._claims,
-            self._empty,
+            self._empty_claims,
             self._lock_wait_us,
             sum(end.attempts for end in ends if end.by_duration),  # excludes attempts reaped from dead workers
             sum(end.duration_us for end in ends),
@@ -94,4 +100,4 @@ class WorkerStatistics:
             succeeded,
         )
         self._clear()
-        return done
+        return report

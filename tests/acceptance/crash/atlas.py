@@ -10,14 +10,14 @@ from typing import Final
 from tests.acceptance.crash.conftest import databases
 from tests.acceptance.crash.rig import ROOT
 from tests.acceptance.crash.scenario import Scenario
-from tests.acceptance.crash.story import JOB, RUNS, WEBHOOK, Standing, Stories, Story, tell_all
+from tests.acceptance.crash.story import JOB, RUNS, WEBHOOK, CrashRun, CrashRuns, DeliverySnapshot, run_all_crashes
 from tests.services.postgres import PostgresServer
 
 from redrive.process.failpoint import NAMES
 
 PAGE: Final = ROOT / "docs" / "crash-atlas.md"
 
-WHERE: Final = {
+FAILPOINT_DESCRIPTIONS: Final = {
     "enqueue.before_commit": "after the producer wrote the delivery, but before it committed",
     "enqueue.after_commit": "after the producer committed, but before the call returned",
     "reserve.before_commit": "after the worker wrote the attempt and its lease, but before it committed",
@@ -74,29 +74,31 @@ When you read the results:
 """
 
 
-Runs = Mapping[tuple[str, str], Story]
+Runs = Mapping[tuple[str, str], CrashRun]
 
 
-def render(stories: Runs, on_postgres: Runs) -> str:
+def render(on_sqlite: Runs, on_postgres: Runs) -> str:
     """Return the page as Markdown."""
     scenario = Scenario(0, "")
     events, jobs = sum(scenario.events.values()), sum(scenario.jobs.values())
     parts = [_INTRO.format(lease=scenario.lease, events=events, jobs=jobs)]
-    parts += [f"{_row(stories[run], on_postgres[run])}\n" for run in RUNS]
+    parts += [f"{_row(on_sqlite[run], on_postgres[run])}\n" for run in RUNS]
     for name in NAMES:
-        parts.append(f'\n<a id="{_anchor(name)}"></a>\n\n## {name}\n\nThe process died {WHERE[name]}.\n')
-        kinds = [kind for kind in (WEBHOOK, JOB) if (name, kind) in stories]
-        parts += [_section(stories[name, kind], on_postgres[name, kind]) for kind in kinds]
+        parts.append(
+            f'\n<a id="{_anchor(name)}"></a>\n\n## {name}\n\nThe process died {FAILPOINT_DESCRIPTIONS[name]}.\n'
+        )
+        kinds = [kind for kind in (WEBHOOK, JOB) if (name, kind) in on_sqlite]
+        parts += [_section(on_sqlite[name, kind], on_postgres[name, kind]) for kind in kinds]
     return "".join(parts)
 
 
-def _row(story: Story, on_postgres: Story) -> str:
+def _row(run: CrashRun, on_postgres: CrashRun) -> str:
     cells = [
-        f"[{story.failpoint}](#{_anchor(story.failpoint)}) ({story.kind})",
-        _activity(story, story.at_kill),
-        _ledger(story),
-        _difference(story, on_postgres),
-        _recovery(story),
+        f"[{run.failpoint}](#{_anchor(run.failpoint)}) ({run.kind})",
+        _activity(run, run.at_kill),
+        _ledger(run),
+        _difference(run, on_postgres),
+        _recovery(run),
     ]
     return f"| {' | '.join(cells)} |"
 
@@ -105,84 +107,86 @@ def _anchor(name: str) -> str:
     return name.replace(".", "-").replace("_", "-")
 
 
-def _activity(story: Story, standing: Standing) -> str:
+def _activity(run: CrashRun, snapshot: DeliverySnapshot) -> str:
     """Describe the requests or handler steps that were logged outside the ledger."""
     steps = {"start": "called the handler", "effect": "took effect"}
     parts = [
         f"attempt {attempt.removeprefix('0.')} "
-        + (f"reached the receiver (HTTP {result})" if story.kind == WEBHOOK else steps[result])
-        for attempt, result in standing.seen
+        + (f"reached the receiver (HTTP {result})" if run.kind == WEBHOOK else steps[result])
+        for attempt, result in snapshot.seen
     ]
     return "; ".join(parts) or "none"
 
 
-def _outcomes(standing: Standing) -> list[str]:
-    return [f"attempt {n} recorded as `{outcome}` (`{category}`)" for n, outcome, category in standing.attempts]
+def _outcomes(snapshot: DeliverySnapshot) -> list[str]:
+    return [f"attempt {n} recorded as `{outcome}` (`{category}`)" for n, outcome, category in snapshot.attempts]
 
 
-def _ledger(story: Story) -> str:
+def _ledger(run: CrashRun) -> str:
     """Describe the delivery's state immediately after the crash."""
-    standing = story.at_kill
-    if standing.disposition == "absent":
+    snapshot = run.at_kill
+    if snapshot.disposition == "absent":
         return "no delivery"
-    if standing.disposition == "leased":
-        return f"leased, attempt {standing.attempt} in progress (fencing token {standing.fence})"
-    return f"{standing.disposition}, {', '.join(_outcomes(standing)) or 'no attempts used'}"
+    if snapshot.disposition == "leased":
+        return f"leased, attempt {snapshot.attempt} in progress (fencing token {snapshot.fence})"
+    return f"{snapshot.disposition}, {', '.join(_outcomes(snapshot)) or 'no attempts used'}"
 
 
-def _recovery(story: Story) -> str:
-    parts = _outcomes(story.at_end)[len(story.at_kill.attempts) :]
-    if story.at_kill.disposition == "absent":
+def _recovery(run: CrashRun) -> str:
+    parts = _outcomes(run.at_end)[len(run.at_kill.attempts) :]
+    if run.at_kill.disposition == "absent":
         parts.insert(0, "the producer retried and created the delivery")
-    elif story.failpoint.startswith("enqueue."):
+    elif run.failpoint.startswith("enqueue."):
         parts.insert(0, "the producer retried and got the existing delivery")
     return "; ".join(parts) or "not needed"
 
 
-def _difference(story: Story, other: Story) -> str:
-    """Describe the state of ``other`` after the crash, if it differs from that of ``story``."""
-    first, second = (f"{_activity(each, each.at_kill)}; {_ledger(each)}" for each in (story, other))
+def _difference(run: CrashRun, other_run: CrashRun) -> str:
+    """Describe the state of ``other_run`` after the crash, if it differs from that of ``run``."""
+    first, second = (
+        f"{_activity(crash_run, crash_run.at_kill)}; {_ledger(crash_run)}" for crash_run in (run, other_run)
+    )
     return "same state" if first == second else second
 
 
-def _violations(story: Story) -> str:
+def _violations(run: CrashRun) -> str:
     text = "{lost} lost, {unexplained} unexplained duplicates, {over_budget} over budget, {early} attempted early"
-    return text.format_map(story.summary)
+    return text.format_map(run.summary)
 
 
-def _postgres(story: Story, other: Story) -> str:
-    parts = [_difference(story, other)]
-    if _recovery(other) != _recovery(story):
-        parts.append(f"then {_recovery(other)}")
-    if other.next_start_ms is not None:
-        parts.append(f"recovery time {other.next_start_ms} ms")
-    return "; ".join([*parts, _violations(other)])
+def _postgres(run: CrashRun, postgres_run: CrashRun) -> str:
+    parts = [_difference(run, postgres_run)]
+    if _recovery(postgres_run) != _recovery(run):
+        parts.append(f"then {_recovery(postgres_run)}")
+    if postgres_run.next_start_ms is not None:
+        parts.append(f"recovery time {postgres_run.next_start_ms} ms")
+    return "; ".join([*parts, _violations(postgres_run)])
 
 
-def _section(story: Story, on_postgres: Story) -> str:
-    totals = ", ".join(f"{count} {word}" for word, count in sorted(story.totals_at_kill.items())) or "none"
-    run = (
+def _section(run: CrashRun, on_postgres: CrashRun) -> str:
+    totals = ", ".join(f"{count} {word}" for word, count in sorted(run.totals_at_kill.items())) or "none"
+    totals_template = (
         "{deliveries} deliveries ({delivered} delivered, {dead} dead-lettered), {attempts} attempts "
         "({unknown} unknown), {requests} requests. Recovered after an unknown outcome: {recovered}. "
         "Explained duplicates: {duplicates_explained}"
     )
     facts = {
-        "Destination" if story.kind == WEBHOOK else "Handler": f"`{story.subject}`",
-        "Activity before the crash": _activity(story, story.at_kill),
-        "Ledger after the crash": f"{_ledger(story)}. All deliveries: {totals}",
-        "Recovery": f"{_recovery(story)}. Final state: {story.at_end.disposition}",
-        "Recovery time": None if story.next_start_ms is None else f"{story.next_start_ms} ms",
-        "All activity": _activity(story, story.at_end) + _duplicate(story),
-        "Run totals": run.format_map(story.summary),
-        "Violations": _violations(story),
-        "PostgreSQL": _postgres(story, on_postgres),
+        "Destination" if run.kind == WEBHOOK else "Handler": f"`{run.subject}`",
+        "Activity before the crash": _activity(run, run.at_kill),
+        "Ledger after the crash": f"{_ledger(run)}. All deliveries: {totals}",
+        "Recovery": f"{_recovery(run)}. Final state: {run.at_end.disposition}",
+        "Recovery time": None if run.next_start_ms is None else f"{run.next_start_ms} ms",
+        "All activity": _activity(run, run.at_end) + _duplicate(run),
+        "Run totals": totals_template.format_map(run.summary),
+        "Violations": _violations(run),
+        "PostgreSQL": _postgres(run, on_postgres),
     }
     lines = "".join(f"- **{label}:** {text}.\n" for label, text in facts.items() if text)
-    return f"\n### {story.failpoint}: {story.kind}\n\n{lines}"
+    return f"\n### {run.failpoint}: {run.kind}\n\n{lines}"
 
 
-def _duplicate(story: Story) -> str:
-    effects = sum(result == "effect" or result.startswith("2") for _, result in story.at_end.seen)
+def _duplicate(run: CrashRun) -> str:
+    effects = sum(result == "effect" or result.startswith("2") for _, result in run.at_end.seen)
     return f". This is an explained duplicate: {effects} successes with the same delivery ID" if effects > 1 else ""
 
 
@@ -199,19 +203,19 @@ def structure(text: str) -> list[str]:
 
 def main() -> None:
     with tempfile.TemporaryDirectory() as folder, PostgresServer.start(durable=False) as server:
-        on_sqlite = _successful(tell_all(Path(folder, "sqlite")))
+        on_sqlite = _successful(run_all_crashes(Path(folder, "sqlite")))
         with databases(server) as new:
-            on_postgres = _successful(tell_all(Path(folder, "postgres"), new))
+            on_postgres = _successful(run_all_crashes(Path(folder, "postgres"), new))
     PAGE.write_text(render(on_sqlite, on_postgres), encoding="utf-8")
     print(f"wrote {PAGE.relative_to(ROOT)}: {len(NAMES)} failpoints, {len(on_sqlite) + len(on_postgres)} runs")
 
 
-def _successful(stories: Stories) -> dict[tuple[str, str], Story]:
-    results: dict[tuple[str, str], Story] = {}
-    for run, story in stories.items():
-        if isinstance(story, BaseException):
-            raise story
-        results[run] = story
+def _successful(outcomes: CrashRuns) -> dict[tuple[str, str], CrashRun]:
+    results: dict[tuple[str, str], CrashRun] = {}
+    for run, result in outcomes.items():
+        if isinstance(result, BaseException):
+            raise result
+        results[run] = result
     return results
 
 

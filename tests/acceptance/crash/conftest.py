@@ -14,14 +14,14 @@ from tests.services.postgres import PostgresServer
 
 from redrive.testing.receiver import Receiver
 
-MOST = 300
+MAX_SCENARIOS = 300
 MakeRig = Callable[..., Rig]
 NewLedger = Callable[[], str]
 POSTGRES_IN_FULL = [pytest.param("sqlite"), pytest.param("postgres", marks=pytest.mark.full)]
 """For a test whose clause another one shows on PostgreSQL too: ``parametrize("place", ..., indirect=True)``."""
 
 
-def everywhere(cases: Sequence[tuple[Any, ...]], quick: Sequence[tuple[Any, ...]]) -> list[Any]:
+def on_both_backends(cases: Sequence[tuple[Any, ...]], quick: Sequence[tuple[Any, ...]]) -> list[Any]:
     """(place, *case) for ``parametrize(..., indirect=["place"])``: all on SQLite, on PostgreSQL the quick ones.
 
     The others are for full runs.
@@ -34,20 +34,20 @@ def everywhere(cases: Sequence[tuple[Any, ...]], quick: Sequence[tuple[Any, ...]
 
 
 @pytest.fixture(scope="module")
-def oracle(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Receiver]:
+def shared_receiver(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Receiver]:
     """A receiver with answers for many scenarios."""
-    with receiver(tmp_path_factory.mktemp("oracle"), [f"/{n}" for n in range(MOST)]) as process:
+    with receiver(tmp_path_factory.mktemp("oracle"), [f"/{n}" for n in range(MAX_SCENARIOS)]) as process:
         yield process
 
 
 @pytest.fixture(scope="module")
-def numbers() -> Iterator[int]:
+def scenario_numbers() -> Iterator[int]:
     """A prefix for each scenario of the module."""
-    return iter(range(MOST))
+    return iter(range(MAX_SCENARIOS))
 
 
 @pytest.fixture(params=["sqlite", "postgres"])
-def place(request: pytest.FixtureRequest) -> Iterator[NewLedger]:
+def ledger_factory(request: pytest.FixtureRequest) -> Iterator[NewLedger]:
     """Where each new ledger is to be: '' for a file, or the URL of an empty database."""
     if request.param == "sqlite":
         yield lambda: ""
@@ -71,14 +71,16 @@ def databases(server: PostgresServer) -> Iterator[NewLedger]:
 
 
 @pytest.fixture
-def make_rig(tmp_path: Path, oracle: Receiver, numbers: Iterator[int], place: NewLedger) -> Iterator[MakeRig]:
+def make_rig(
+    tmp_path: Path, shared_receiver: Receiver, scenario_numbers: Iterator[int], ledger_factory: NewLedger
+) -> Iterator[MakeRig]:
     """Makes rigs from a scenario's fields; their processes end with the test."""
     with ExitStack() as stack:
 
         def make(**fields: Any) -> Rig:
-            number = next(numbers)
-            fields.setdefault("ledger", place())
-            scenario = Scenario(oracle.port, f"/{number}", **fields)
-            return stack.enter_context(Rig(tmp_path / str(number), oracle, scenario))
+            number = next(scenario_numbers)
+            fields.setdefault("ledger", ledger_factory())
+            scenario = Scenario(shared_receiver.port, f"/{number}", **fields)
+            return stack.enter_context(Rig(tmp_path / str(number), shared_receiver, scenario))
 
         yield make

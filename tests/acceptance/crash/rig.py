@@ -15,8 +15,8 @@ from typing import Any, Final, Self
 import psycopg
 from psycopg.rows import dict_row
 from tests.acceptance.crash.scenario import (
-    ANSWERS,
     LEDGER_VARIABLE,
+    RESPONSES,
     SECRET,
     SECRET_VARIABLE,
     Scenario,
@@ -42,7 +42,7 @@ KILLED: Final = -signal.SIGKILL
 
 def script(prefixes: list[str]) -> dict[str, Any]:
     """The receiver's script for scenarios under these prefixes: each has answers of its own."""
-    return {f"{prefix}/{name}": answers for prefix in prefixes for name, answers in ANSWERS.items()}
+    return {f"{prefix}/{name}": answers for prefix in prefixes for name, answers in RESPONSES.items()}
 
 
 @contextlib.contextmanager
@@ -52,12 +52,14 @@ def receiver(folder: Path, prefixes: list[str]) -> Iterator[Receiver]:
         yield process
 
 
-def until(condition: Callable[[], bool], what: str, timeout_s: float = TIMEOUT_S, every_s: float = 0.005) -> None:
+def until(
+    condition: Callable[[], bool], description: str, timeout_s: float = TIMEOUT_S, every_s: float = 0.005
+) -> None:
     """Wait for something that other processes bring about."""
-    end = time.monotonic() + timeout_s
+    deadline = time.monotonic() + timeout_s
     while not condition():
-        if time.monotonic() > end:
-            raise AssertionError(f"it did not happen within {timeout_s} s: {what}")
+        if time.monotonic() > deadline:
+            raise AssertionError(f"it did not happen within {timeout_s} s: {description}")
         time.sleep(every_s)
 
 
@@ -122,9 +124,9 @@ class Rig:
     ``look`` is the URL by which the rig itself looks at a server's ledger, if not the processes' own.
     """
 
-    def __init__(self, folder: Path, receiver: Receiver, scenario: Scenario, look: str | None = None) -> None:
+    def __init__(self, folder: Path, receiver: Receiver, scenario: Scenario, direct_url: str | None = None) -> None:
         self.folder = folder
-        self.server = look or scenario.ledger
+        self.server = direct_url or scenario.ledger
         self.receiver = receiver
         self.scenario = scenario
         self._processes: list[Process] = []
@@ -144,12 +146,12 @@ class Rig:
 
     # Processes.
 
-    def start(self, role: str, failpoint: str | None = None, slots: int | None = None, **other: Any) -> Process:
+    def start(self, role: str, failpoint: str | None = None, slots: int | None = None, **options: Any) -> Process:
         """Start ``produce``, ``stream``, ``work`` (until idle) or ``serve`` (until told), armed or not.
 
         ``ledger`` is another way to the ledger, ``skew_s`` how wrong the host's clock is.
         """
-        process = Process(self.folder, role, failpoint, slots, **other)
+        process = Process(self.folder, role, failpoint, slots, **options)
         self._processes.append(process)
         return process
 
@@ -163,9 +165,9 @@ class Rig:
 
     def finish(self) -> None:
         """A healthy worker does what is left."""
-        assert self.run("work") == 0, self.complaints()
+        assert self.run("work") == 0, self.stderr_tails()
 
-    def complaints(self) -> str:
+    def stderr_tails(self) -> str:
         """What the processes said on standard error."""
         return "\n".join(process.stderr.read_text()[-2000:] for process in self._processes)
 
@@ -173,14 +175,16 @@ class Rig:
 
     def requests(self) -> list[Any]:
         """This scenario's part of the receiver's log."""
-        return [seen for seen in self.receiver.requests() if seen["path"].startswith(self.scenario.prefix + "/")]
+        return [
+            request for request in self.receiver.requests() if request["path"].startswith(self.scenario.prefix + "/")
+        ]
 
     def effects(self) -> list[Any]:
         """What the handlers logged, and the effects that are rows in the ledger's own database."""
         steps = read_lines(self.folder / "effects.jsonl")
         rows = self.rows("SELECT at_us, delivery, attempt, fence FROM effect ORDER BY at_us")
-        own = [{**row, "step": "effect"} for row in rows]
-        return sorted([*steps, *own], key=lambda step: step["at_us"])
+        committed_effects = [{**row, "step": "effect"} for row in rows]
+        return sorted([*steps, *committed_effects], key=lambda step: step["at_us"])
 
     def starts(self) -> list[tuple[str, str]]:
         """(delivery, attempt) of each call of a handler, in order."""
@@ -224,8 +228,8 @@ class Rig:
     def unlocked(self) -> bool:
         """Whether nobody is in a write transaction: a process that is stopped in one keeps everybody waiting."""
         if self.server:
-            open_ones = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database()"
-            return not self._server_rows(open_ones + " AND xact_start IS NOT NULL AND pid <> pg_backend_pid()")
+            sessions_sql = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database()"
+            return not self._server_rows(sessions_sql + " AND xact_start IS NOT NULL AND pid <> pg_backend_pid()")
         conn = sqlite3.connect(self.ledger, timeout=0.2, isolation_level=None)
         try:
             conn.execute("BEGIN IMMEDIATE")
@@ -240,10 +244,10 @@ class Rig:
         """The offline checker over the three logs."""
         return check(self.folder / "producer.jsonl", self.ledger, self.requests(), self.effects(), drained=drained)
 
-    def assert_sound(self) -> CheckerReport:
+    def assert_consistent(self) -> CheckerReport:
         """The contract holds, by the checker and by ``redrive verify``; returns the checker's report."""
         report = self.check()
-        assert report.ok, f"{report}\n{self.complaints()}"
+        assert report.ok, f"{report}\n{self.stderr_tails()}"
         ledger = open_ledger(self.server or f"sqlite:///{self.ledger}", "development")
         try:
             verified = verify(ledger, quick_check=True)

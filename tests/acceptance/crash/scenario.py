@@ -45,7 +45,7 @@ SECRET_VARIABLE: Final = "REDRIVE_CRASH_SECRET"
 LEDGER_VARIABLE: Final = "REDRIVE_CRASH_LEDGER"
 """The ledger's URL for one process, where its way there is not the others'."""
 MILLISECOND: Final = 1000
-ANSWERS: Final[dict[str, Any]] = {
+RESPONSES: Final[dict[str, Any]] = {
     "ok": {"answers": [{"status": 200}]},
     "flaky": {"answers": [{"status": 503}, {"status": 200}]},
     "bad": {"answers": [{"status": 400}]},
@@ -54,10 +54,10 @@ ANSWERS: Final[dict[str, Any]] = {
     "limited": {"answers": [{"status": 429, "headers": {"Retry-After": "1"}}, {"status": 200}]},
 }
 """Destinations, and what the receiver answers each: the last part of the path."""
-ENOUGH: Final = "enough"
+STOP_FILE: Final = "enough"
 """The file that ends a stream."""
-MOST_TURNS: Final = 400
-CLOSES_IN: Final = "ledgered"
+MAX_ROUNDS: Final = 400
+CLOSE_IN_HANDLER: Final = "ledgered"
 """The handler whose effect is a row in the ledger's own database."""
 
 
@@ -115,7 +115,7 @@ def ledger_url(folder: Path, scenario: Scenario) -> str:
     return os.environ.get(LEDGER_VARIABLE) or scenario.ledger or f"sqlite:///{ledger_path(folder)}"
 
 
-def own_transaction(url: str) -> tuple[Any, str]:
+def begin_user_transaction(url: str) -> tuple[Any, str]:
     """The user's own connection to the ledger's database, with a transaction open, and what stands for a parameter."""
     if is_postgres(url):
         return psycopg.connect(PostgresUrl.parse(url).conninfo), "%s"
@@ -177,8 +177,8 @@ def application(folder: Path, scenario: Scenario) -> Redrive:
     @app.handler("blocking", policy=policy)
     def blocking(ctx: Context, payload: Any) -> None:
         note(ctx, "start")
-        end = time.monotonic() + 20
-        while not (folder / "release").exists() and time.monotonic() < end:
+        deadline = time.monotonic() + 20
+        while not (folder / "release").exists() and time.monotonic() < deadline:
             time.sleep(0.005)
         note(ctx, "effect")
 
@@ -200,13 +200,13 @@ def application(folder: Path, scenario: Scenario) -> Redrive:
             ctypes.string_at(0)
         os.kill(os.getpid(), signal.SIGKILL)
 
-    @app.handler(CLOSES_IN, policy=policy)
+    @app.handler(CLOSE_IN_HANDLER, policy=policy)
     def ledgered(ctx: Context, payload: Any) -> None:
         note(ctx, "start")
-        conn, mark = own_transaction(url)
+        conn, placeholder = begin_user_transaction(url)
         try:
             row = (ctx.delivery_id, f"{ctx.generation}.{ctx.attempt}", ctx.fence, time.time_ns() // 1000)
-            conn.execute(f"INSERT INTO effect VALUES ({', '.join([mark] * len(row))})", row)
+            conn.execute(f"INSERT INTO effect VALUES ({', '.join([placeholder] * len(row))})", row)
             ctx.complete_in(conn)
             conn.commit()
             if scenario.die_after_commit:
@@ -223,7 +223,7 @@ def prepare(folder: Path, scenario: Scenario) -> None:
     scenario.save(folder)
     with application(folder, scenario) as app:
         app.init()
-        for name in ANSWERS:
+        for name in RESPONSES:
             url = f"http://127.0.0.1:{scenario.port}{scenario.prefix}/{name}"
             settings = DestinationSettings(
                 url,
@@ -234,13 +234,13 @@ def prepare(folder: Path, scenario: Scenario) -> None:
                 timeouts=Timeouts(first_byte=scenario.first_byte, total=5.0),
             )
             app.destinations.add(name, settings)
-    conn, _ = own_transaction(ledger_url(folder, scenario))
+    conn, _ = begin_user_transaction(ledger_url(folder, scenario))
     conn.execute("CREATE TABLE effect (delivery TEXT, attempt TEXT, fence BIGINT, at_us BIGINT)")
     conn.commit()
     conn.close()
 
 
-def _work_to_do(scenario: Scenario) -> Iterator[tuple[str, str, int]]:
+def _work_items(scenario: Scenario) -> Iterator[tuple[str, str, int]]:
     for destination, count in scenario.events.items():
         for number in range(count):
             yield "event", destination, number
@@ -253,32 +253,32 @@ def produce(folder: Path, scenario: Scenario) -> None:
     """Hand everything over, one call at a time; run again, it hands over the same things."""
     log = ProducerLog(folder / "producer.jsonl")
     with application(folder, scenario) as app:
-        for item in _work_to_do(scenario):
-            _hand_over(app, log, *item)
+        for item in _work_items(scenario):
+            _submit(app, log, *item)
     log.close()
 
 
 def stream(folder: Path, scenario: Scenario) -> None:
     """Hand over the same again and again under new keys, until ``enough`` is there; what was refused is repeated."""
     log = ProducerLog(folder / "producer.jsonl")
-    items = list(_work_to_do(scenario))
+    items = list(_work_items(scenario))
     with application(folder, scenario) as app:
-        for turn in range(MOST_TURNS):
+        for turn in range(MAX_ROUNDS):
             for kind, name, number in items:
                 while True:
                     try:
-                        _hand_over(app, log, kind, name, turn * len(items) + number)
+                        _submit(app, log, kind, name, turn * len(items) + number)
                         break
                     except LedgerError as exc:
                         print(f"handing over {name} again: {exc}", file=sys.stderr, flush=True)
                         time.sleep(0.05)
                 time.sleep(0.005)
-            if (folder / ENOUGH).exists():
+            if (folder / STOP_FILE).exists():
                 break
     log.close()
 
 
-def _hand_over(app: Redrive, log: ProducerLog, kind: str, name: str, number: int) -> None:
+def _submit(app: Redrive, log: ProducerLog, kind: str, name: str, number: int) -> None:
     payload = {"name": name, "number": number}
     digest = hashlib.sha256(canonical_json(payload)).hexdigest()
     key = f"{name}-{number}"

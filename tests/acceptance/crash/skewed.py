@@ -9,18 +9,18 @@ import sys
 import time
 from types import SimpleNamespace
 
-_true_ns, _true = time.time_ns, time.time
+_real_time_ns, _real_time = time.time_ns, time.time
 
 
 def main() -> None:
     skew_s = int(sys.argv.pop(1))
-    time.time_ns = lambda: _true_ns() + skew_s * 1_000_000_000
-    time.time = lambda: _true() + skew_s
+    time.time_ns = lambda: _real_time_ns() + skew_s * 1_000_000_000
+    time.time = lambda: _real_time() + skew_s
     from tests.acceptance.crash import scenario
 
     from redrive.testing import evidence
 
-    vars(evidence)["time"] = SimpleNamespace(time_ns=_true_ns)
+    vars(evidence)["time"] = SimpleNamespace(time_ns=_real_time_ns)
     scenario.main()
 
 

@@ -9,7 +9,7 @@ from tests.acceptance.crash.rig import KILLED
 
 @pytest.mark.promise("close-in-transaction", "postgres-close-in")
 @pytest.mark.full_except("sqlite")
-def test_killed_between_effect_and_outcome_neither_is_committed(make_rig: MakeRig) -> None:
+def test_kill_before_commit_rolls_back_both_effect_and_outcome(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"ledgered": 1})
     rig.produce()
     assert rig.run("work", "close_in.before_commit:1") == KILLED
@@ -20,17 +20,17 @@ def test_killed_between_effect_and_outcome_neither_is_committed(make_rig: MakeRi
     (row,) = rig.deliveries()
     effects = rig.rows("SELECT delivery, attempt, fence FROM effect")
     assert effects == [{"delivery": row["name"], "attempt": "0.2", "fence": 2}]
-    assert [(a["outcome"], a["category"]) for a in rig.attempts(row["seq"])] == [
+    assert [(attempt["outcome"], attempt["category"]) for attempt in rig.attempts(row["seq"])] == [
         ("unknown", "worker_lost"),
         ("delivered", "ok"),
     ]
-    report = rig.assert_sound()
+    report = rig.assert_consistent()
     assert (report.counts["recovered"], report.counts["duplicates_explained"]) == (1, 0)
 
 
 @pytest.mark.promise("close-in-transaction", "contract-on-postgresql")
 @pytest.mark.full
-def test_killed_right_after_the_commit_both_are_there_and_nothing_is_repeated(make_rig: MakeRig) -> None:
+def test_kill_after_commit_keeps_effect_and_outcome_without_a_retry(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"ledgered": 1}, die_after_commit=True)
     rig.produce()
     assert rig.run("work") == KILLED
@@ -39,22 +39,22 @@ def test_killed_right_after_the_commit_both_are_there_and_nothing_is_repeated(ma
         effects = rig.rows("SELECT delivery, attempt, fence FROM effect")
         assert effects == [{"delivery": row["name"], "attempt": "0.1", "fence": 1}]
         assert (row["disposition"], row["attempt"]) == ("delivered", 1)
-        assert [a["outcome"] for a in rig.attempts(row["seq"])] == ["delivered"]
+        assert [attempt["outcome"] for attempt in rig.attempts(row["seq"])] == ["delivered"]
         rig.finish()
     assert [attempt for _, attempt in rig.starts()] == ["0.1"]
-    rig.assert_sound()
+    rig.assert_consistent()
 
 
 @pytest.mark.promise("close-in-transaction", "verify-after-kill")
-@pytest.mark.parametrize("place", POSTGRES_IN_FULL, indirect=True)
+@pytest.mark.parametrize("ledger_factory", POSTGRES_IN_FULL, indirect=True)
 @pytest.mark.full
-def test_killed_again_and_again_the_effect_is_there_once(make_rig: MakeRig) -> None:
+def test_effect_commits_once_despite_repeated_kills(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"ledgered": 5}, slots=5, threads=5)
     rig.produce()
-    for passage in (1, 2, 3):
-        assert rig.run("work", f"close_in.before_commit:{passage}") in (0, KILLED)
+    for hit_number in (1, 2, 3):
+        assert rig.run("work", f"close_in.before_commit:{hit_number}") in (0, KILLED)
     rig.finish()
     rows = rig.rows("SELECT delivery, count(*) AS times FROM effect GROUP BY delivery")
     assert [row["times"] for row in rows] == [1] * 5
     assert {row["disposition"] for row in rig.deliveries()} == {"delivered"}
-    rig.assert_sound()
+    rig.assert_consistent()

@@ -8,16 +8,16 @@ from functools import cache
 from pathlib import Path
 
 import pytest
-from tests.acceptance.crash.atlas import PAGE, WHERE, render, structure
+from tests.acceptance.crash.atlas import FAILPOINT_DESCRIPTIONS, PAGE, render, structure
 from tests.acceptance.crash.conftest import POSTGRES_IN_FULL, MakeRig, NewLedger, databases
 from tests.acceptance.crash.rig import KILLED, Rig, receiver
 from tests.acceptance.crash.scenario import Scenario
-from tests.acceptance.crash.story import JOB, RUNS, WEBHOOK, Stories, Story, tell_all
+from tests.acceptance.crash.story import JOB, RUNS, WEBHOOK, CrashRun, CrashRuns, run_all_crashes
 
 from redrive.process.failpoint import NAMES
 from redrive.testing.receiver import Receiver
 
-MOST_PASSES = 200
+MAX_HITS = 200
 SENT = (("0.1", "200"),)
 CALLED = (("0.1", "start"),)
 DONE = (*CALLED, ("0.1", "effect"))
@@ -44,35 +44,37 @@ AT_KILL = {
 
 
 @pytest.fixture(scope="module")
-def told(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Callable[[str], Stories]:
+def crash_runs_on(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Callable[[str], CrashRuns]:
     """Every run on a ledger; each ledger's are made once."""
 
     @cache
-    def tell(ledger: str) -> Stories:
+    def tell(ledger: str) -> CrashRuns:
         folder = tmp_path_factory.mktemp(f"failpoints-{ledger}")
         if ledger == "sqlite":
-            return tell_all(folder)
+            return run_all_crashes(folder)
         with databases(request.getfixturevalue("postgres")) as new:
-            return tell_all(folder, new)
+            return run_all_crashes(folder, new)
 
     return tell
 
 
 @pytest.fixture(params=["sqlite", "postgres"])
-def stories(request: pytest.FixtureRequest, told: Callable[[str], Stories]) -> Stories:
-    return told(request.param)
+def crash_runs(request: pytest.FixtureRequest, crash_runs_on: Callable[[str], CrashRuns]) -> CrashRuns:
+    return crash_runs_on(request.param)
 
 
-def _story(stories: Stories, name: str, kind: str) -> Story:
-    story = stories[name, kind]
-    if isinstance(story, BaseException):
-        raise story
-    return story
+def _get_run(stories: CrashRuns, name: str, kind: str) -> CrashRun:
+    run = stories[name, kind]
+    if isinstance(run, BaseException):
+        raise run
+    return run
 
 
 @pytest.mark.promise("crash-atlas", "postgres-chaos")
-def test_every_failpoint_has_its_place_and_its_expectation() -> None:
-    assert tuple(WHERE) == tuple(AT_KILL) == NAMES
+def test_every_failpoint_has_a_description_and_an_expected_state() -> None:
+    assert tuple(FAILPOINT_DESCRIPTIONS) == tuple(AT_KILL) == NAMES
     assert {name for name, _ in RUNS} == set(NAMES)
     assert {kind for _, kind in RUNS} == {WEBHOOK, JOB}
 
@@ -90,37 +92,39 @@ def test_every_failpoint_has_its_place_and_its_expectation() -> None:
 )
 @pytest.mark.parametrize(("name", "kind"), RUNS)
 @pytest.mark.full_except("sqlite")
-def test_killed_once_everything_is_delivered_and_every_log_agrees(stories: Stories, name: str, kind: str) -> None:
-    story = _story(stories, name, kind)  # raises what the run raised: it asserts the kill, the checker and verify
-    standing = story.at_kill
-    disposition, attempt, attempts, seen = AT_KILL[name]
-    expected = DONE if seen == SENT and kind == JOB else seen
-    assert (standing.disposition, standing.attempt, standing.attempts) == (disposition, attempt, attempts)
-    assert standing.seen == expected
-    assert story.at_end.disposition == "delivered"
-    charged = [attempt for attempt in story.at_end.attempts if attempt[2] == "worker_lost"]
-    lost = standing.disposition == "leased" or name == "reap.after_commit"
-    assert bool(charged) == lost
-    if standing.seen in (SENT, DONE) and standing.disposition == "leased":
-        assert story.summary["duplicates_explained"] >= 1
+def test_kill_at_each_failpoint_recovers_with_consistent_logs(crash_runs: CrashRuns, name: str, kind: str) -> None:
+    run = _get_run(crash_runs, name, kind)  # raises what the run raised: it asserts the kill, the checker and verify
+    snapshot = run.at_kill
+    disposition, attempt, attempts, activity = AT_KILL[name]
+    expected = DONE if activity == SENT and kind == JOB else activity
+    assert (snapshot.disposition, snapshot.attempt, snapshot.attempts) == (disposition, attempt, attempts)
+    assert snapshot.seen == expected
+    assert run.at_end.disposition == "delivered"
+    lost_attempts = [attempt for attempt in run.at_end.attempts if attempt[2] == "worker_lost"]
+    lost = snapshot.disposition == "leased" or name == "reap.after_commit"
+    assert bool(lost_attempts) == lost
+    if snapshot.seen in (SENT, DONE) and snapshot.disposition == "leased":
+        assert run.summary["duplicates_explained"] >= 1
     # The one that is refused for good, and the job that is.
-    assert story.summary["dead"] == 2
+    assert run.summary["dead"] == 2
 
 
 @pytest.mark.promise("crash-atlas")
 @pytest.mark.full
-def test_the_crash_atlas_tells_what_these_runs_showed(told: Callable[[str], Stories]) -> None:
-    on_sqlite, on_postgres = ({run: _story(told(ledger), *run) for run in RUNS} for ledger in ("sqlite", "postgres"))
+def test_crash_atlas_matches_the_recorded_runs(crash_runs_on: Callable[[str], CrashRuns]) -> None:
+    on_sqlite, on_postgres = (
+        {run: _get_run(crash_runs_on(ledger), *run) for run in RUNS} for ledger in ("sqlite", "postgres")
+    )
     written = PAGE.read_text(encoding="utf-8")
-    again = structure(render(on_sqlite, on_postgres))
-    assert structure(written) == again, "write it again: python -m tests.acceptance.crash.atlas"
+    expected = structure(render(on_sqlite, on_postgres))
+    assert structure(written) == expected, "write it again: python -m tests.acceptance.crash.atlas"
 
 
 @pytest.mark.promise("crash-atlas")
-@pytest.mark.parametrize("place", POSTGRES_IN_FULL, indirect=True)
+@pytest.mark.parametrize("ledger_factory", POSTGRES_IN_FULL, indirect=True)
 @pytest.mark.parametrize("action", ["exit", "stop"])
 @pytest.mark.full
-def test_other_ways_to_die(make_rig: MakeRig, action: str) -> None:
+def test_recovers_from_a_worker_that_exits_or_is_stopped(make_rig: MakeRig, action: str) -> None:
     rig = make_rig()
     rig.produce()
     worker = rig.start("work", f"send.after:2:{action}")
@@ -130,12 +134,12 @@ def test_other_ways_to_die(make_rig: MakeRig, action: str) -> None:
         worker.until_stopped()
         worker.end()
     rig.finish()
-    rig.assert_sound()
+    rig.assert_consistent()
 
 
 @pytest.fixture
-def crowd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Receiver]:
-    prefixes = [f"/{name}/{n}" for name in NAMES for n in range(1, MOST_PASSES + 1)]
+def large_receiver(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Receiver]:
+    prefixes = [f"/{name}/{n}" for name in NAMES for n in range(1, MAX_HITS + 1)]
     with receiver(tmp_path_factory.mktemp("crowd"), prefixes) as process:
         yield process
 
@@ -149,27 +153,31 @@ def _kill_at(name: str, n: int, folder: Path, process: Receiver, ledger: str) ->
         else:
             rig.produce()
             if name.startswith("reap."):
-                assert rig.run("work", "execute.before:6") == KILLED, rig.complaints()
+                assert rig.run("work", "execute.before:6") == KILLED, rig.stderr_tails()
             status = rig.run("work", f"{name}:{n}")
-        assert status in (0, KILLED), rig.complaints()
+        assert status in (0, KILLED), rig.stderr_tails()
         rig.finish()
-        rig.assert_sound()
+        rig.assert_consistent()
         return status == KILLED
 
 
 @pytest.mark.promise("lost-none")
 @pytest.mark.full
 @pytest.mark.parametrize("name", NAMES)
-def test_killed_at_each_passage_until_nothing_fires(
-    tmp_path: Path, crowd: Receiver, place: NewLedger, name: str
+def test_recovers_from_a_kill_at_every_hit_of_a_failpoint(
+    tmp_path: Path, large_receiver: Receiver, ledger_factory: NewLedger, name: str
 ) -> None:
     killed = 0
     with ThreadPoolExecutor(4) as pool:
-        for first in range(1, MOST_PASSES, 4):
-            fired = list(pool.map(lambda n: _kill_at(name, n, tmp_path, crowd, place()), range(first, first + 4)))
+        for first in range(1, MAX_HITS, 4):
+            fired = list(
+                pool.map(
+                    lambda n: _kill_at(name, n, tmp_path, large_receiver, ledger_factory()), range(first, first + 4)
+                )
+            )
             killed += sum(fired)
             if not all(fired):
                 break
         else:
-            pytest.fail(f"{name} was passed {MOST_PASSES} times and more")
+            pytest.fail(f"{name} was passed {MAX_HITS} times and more")
     assert killed >= 1

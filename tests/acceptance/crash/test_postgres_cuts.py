@@ -15,7 +15,7 @@ from typing import Any, Literal, TypeVar
 
 import psycopg
 import pytest
-from tests.acceptance.api_rig import Person
+from tests.acceptance.api_rig import ApiUser
 from tests.acceptance.crash.conftest import databases
 from tests.acceptance.crash.rig import Rig
 from tests.acceptance.crash.scenario import Scenario, application
@@ -44,10 +44,10 @@ ROUTES = [("plain", 1)]
 LEASE_US = 30_000_000
 DELIVERED = Outcome(OutcomeKind.DELIVERED, Category.OK)
 RETRYABLE = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR)
-both = pytest.mark.parametrize("when", ["before", "after"])
+before_and_after = pytest.mark.parametrize("when", ["before", "after"])
 
 
-class Cut:
+class CutRig:
     """A ledger behind a proxy, with jobs on it, and one worker of this process."""
 
     def __init__(self, rig: Rig, proxy: Proxy) -> None:
@@ -60,8 +60,8 @@ class Cut:
     def ledger(self) -> Ledger:
         return self.app.ledger
 
-    def run(self, doing: Coroutine[Any, Any, T]) -> T:
-        return self._runner.run(doing)
+    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        return self._runner.run(coroutine)
 
     def at(self, when: When, what: str | Callable[[str], bool], times: int = 1) -> Fault:
         cut = self.proxy.cut_after if when == "after" else self.proxy.cut_before
@@ -75,8 +75,18 @@ class Cut:
 
     def close(self, worker: int, leases: list[Lease], outcome: Outcome) -> list[CompletionStatus]:
         closings = [
-            AttemptCompletion(x.seq, x.fence, x.generation, x.attempt, x.started_at, x.deferrals, outcome, 0.5, 1000)
-            for x in leases
+            AttemptCompletion(
+                lease.seq,
+                lease.fence,
+                lease.generation,
+                lease.attempt,
+                lease.started_at,
+                lease.deferrals,
+                outcome,
+                0.5,
+                1000,
+            )
+            for lease in leases
         ]
         return self.run(self.ledger.close_attempts(worker, closings))
 
@@ -89,23 +99,25 @@ class Cut:
 
 
 @pytest.fixture
-def cut(tmp_path: Path, oracle: Receiver, postgres: PostgresServer) -> Iterator[Cut]:
+def cut(tmp_path: Path, shared_receiver: Receiver, postgres: PostgresServer) -> Iterator[CutRig]:
     with databases(postgres) as new, Proxy.start(postgres.url()) as proxy:
         url = new()
-        scenario = Scenario(oracle.port, "/cut", events={"ok": 1}, jobs={"plain": JOBS}, ledger=proxy.url_of(url))
-        with Rig(tmp_path, oracle, scenario, url) as rig:
+        scenario = Scenario(
+            shared_receiver.port, "/cut", events={"ok": 1}, jobs={"plain": JOBS}, ledger=proxy.url_of(url)
+        )
+        with Rig(tmp_path, shared_receiver, scenario, url) as rig:
             rig.produce()
-            made = Cut(rig, proxy)
-            yield made
-            made.shut()
+            cut_rig = CutRig(rig, proxy)
+            yield cut_rig
+            cut_rig.shut()
 
 
 @pytest.mark.promise("postgres-reconnects")
-def test_a_connection_that_answers_twice_is_lost(postgres: PostgresServer) -> None:
+def test_double_commit_result_counts_as_a_lost_connection(postgres: PostgresServer) -> None:
     """What psycopg says of a pooler's last words followed by the end, in the middle of a COMMIT."""
-    said = psycopg.InternalError("received 2 results from command 'COMMIT'")
-    assert lost(said)
-    assert isinstance(translate(said, "here"), LedgerUnavailable)
+    error = psycopg.InternalError("received 2 results from command 'COMMIT'")
+    assert lost(error)
+    assert isinstance(translate(error, "here"), LedgerUnavailable)
     with postgres.connect() as conn, pytest.raises(psycopg.InternalError) as real:
         conn.execute("DO $$ BEGIN RAISE internal_error; END $$")
     assert not lost(real.value)
@@ -113,7 +125,7 @@ def test_a_connection_that_answers_twice_is_lost(postgres: PostgresServer) -> No
 
 @pytest.mark.promise("postgres-chaos")
 @pytest.mark.full
-def test_the_checker_turns_red_on_a_servers_ledger_too(cut: Cut) -> None:
+def test_checker_reports_violations_on_a_postgres_ledger(cut: CutRig) -> None:
     """Closed as delivered with no effect in any log; and what nobody has worked on is not at its end."""
     worker = cut.register()
     cut.close(worker, cut.reserve(worker), DELIVERED)
@@ -123,9 +135,9 @@ def test_the_checker_turns_red_on_a_servers_ledger_too(cut: Cut) -> None:
 
 
 @pytest.mark.promise("postgres-ambiguous-commit")
-@both
+@before_and_after
 @pytest.mark.full_except("before")
-def test_reserving(cut: Cut, when: When) -> None:
+def test_claim_is_applied_once_when_the_connection_drops(cut: CutRig, when: When) -> None:
     """What was reserved without the worker's knowing is handed to it by re-reading: charged once, under one fence."""
     worker = cut.register()
     fault = cut.at(when, "reserve_2")
@@ -139,7 +151,7 @@ def test_reserving(cut: Cut, when: When) -> None:
 
 @pytest.mark.promise("postgres-ambiguous-commit")
 @pytest.mark.full
-def test_reserving_when_the_repeat_is_cut_too(cut: Cut) -> None:
+def test_claim_recovers_its_leases_when_the_retry_also_drops(cut: CutRig) -> None:
     worker = cut.register()
     fault = cut.at("after", "reserve_2", times=2)
     with pytest.raises(LedgerUnavailable):
@@ -152,7 +164,7 @@ def test_reserving_when_the_repeat_is_cut_too(cut: Cut) -> None:
 
 @pytest.mark.promise("postgres-ambiguous-commit")
 @pytest.mark.full
-def test_another_worker_is_not_given_what_the_first_one_lost_sight_of(cut: Cut) -> None:
+def test_leases_from_a_lost_claim_reply_are_not_given_to_another_worker(cut: CutRig) -> None:
     first, second = cut.register(), cut.register("wrk_other")
     cut.at("after", "reserve_2", times=2)
     with pytest.raises(LedgerUnavailable):
@@ -163,7 +175,7 @@ def test_another_worker_is_not_given_what_the_first_one_lost_sight_of(cut: Cut) 
 
 @pytest.mark.promise("postgres-ambiguous-commit")
 @pytest.mark.full
-def test_a_claim_that_the_server_is_still_at_is_waited_for(cut: Cut) -> None:
+def test_reconnected_worker_waits_for_its_claim_still_running_on_the_server(cut: CutRig) -> None:
     """Cut off while it waits for a lock, it commits leases later: they are this worker's, and not charged as lost."""
     cut.app.limits.set(Gate(GateKind.ALL, ""), concurrency=100)
     worker = cut.register()
@@ -180,10 +192,12 @@ def test_a_claim_that_the_server_is_still_at_is_waited_for(cut: Cut) -> None:
 
 
 @pytest.mark.promise("postgres-ambiguous-commit")
-@both
+@before_and_after
 @pytest.mark.parametrize(("outcome", "statement"), [(DELIVERED, "close_2"), (RETRYABLE, "COMMIT")])
 @pytest.mark.full_except("outcome0-close_2-before")
-def test_closing(cut: Cut, when: When, outcome: Outcome, statement: str) -> None:
+def test_outcome_is_recorded_once_when_the_connection_drops(
+    cut: CutRig, when: When, outcome: Outcome, statement: str
+) -> None:
     """The repeat is told that it was done, and there is one attempt row."""
     worker = cut.register()
     leases = cut.reserve(worker)
@@ -198,23 +212,25 @@ def test_closing(cut: Cut, when: When, outcome: Outcome, statement: str) -> None
 
 
 @pytest.mark.promise("postgres-ambiguous-commit")
-@both
+@before_and_after
 @pytest.mark.full
-def test_extending(cut: Cut, when: When) -> None:
+def test_leases_are_extended_when_the_connection_drops(cut: CutRig, when: When) -> None:
     worker = cut.register()
     leases = cut.reserve(worker)
     fault = cut.at(when, "extend_3")
     held = [(lease.seq, lease.fence) for lease in leases]
     assert cut.ledger.extend_sync(worker, held, 4 * LEASE_US).lost == set()
     assert fault.done
-    until = {row["seq"]: row["leased_until"] for row in cut.rig.rows("SELECT * FROM delivery_state WHERE fence > 0")}
-    assert all(until[lease.seq] >= lease.leased_until + 2 * LEASE_US for lease in leases)
+    leased_until = {
+        row["seq"]: row["leased_until"] for row in cut.rig.rows("SELECT * FROM delivery_state WHERE fence > 0")
+    }
+    assert all(leased_until[lease.seq] >= lease.leased_until + 2 * LEASE_US for lease in leases)
 
 
 @pytest.mark.promise("postgres-ambiguous-commit")
-@both
+@before_and_after
 @pytest.mark.full
-def test_reaping(cut: Cut, when: When) -> None:
+def test_leases_are_reaped_once_when_the_connection_drops(cut: CutRig, when: When) -> None:
     worker = cut.register()
     leases = cut.reserve(worker, 1)
     assert len(leases) == JOBS
@@ -227,9 +243,9 @@ def test_reaping(cut: Cut, when: When) -> None:
 
 
 @pytest.mark.promise("worker-registry", "postgres-ambiguous-commit")
-@both
+@before_and_after
 @pytest.mark.full
-def test_registering_a_worker(cut: Cut, when: When) -> None:
+def test_worker_is_registered_once_when_the_connection_drops(cut: CutRig, when: When) -> None:
     fault = cut.at(when, "COMMIT")
     number = cut.register()
     assert fault.done
@@ -237,9 +253,9 @@ def test_registering_a_worker(cut: Cut, when: When) -> None:
 
 
 @pytest.mark.promise("postgres-ambiguous-commit")
-@both
+@before_and_after
 @pytest.mark.full
-def test_an_operators_decision(cut: Cut, when: When) -> None:
+def test_destination_is_disabled_once_when_the_connection_drops(cut: CutRig, when: When) -> None:
     """Each of its transactions: the decision and its audit entry, then the holds."""
     assert cut.app.ledger
     fault = cut.at(when, "COMMIT", times=2)
@@ -252,9 +268,9 @@ def test_an_operators_decision(cut: Cut, when: When) -> None:
 
 
 @pytest.mark.promise("postgres-ambiguous-commit")
-@both
+@before_and_after
 @pytest.mark.full
-def test_adding_a_destination(cut: Cut, when: When) -> None:
+def test_destination_is_added_once_when_the_connection_drops(cut: CutRig, when: When) -> None:
     assert cut.app.ledger
     fault = cut.at(when, "COMMIT")
     settings = cut.app.destinations.get("ok").settings
@@ -266,9 +282,9 @@ def test_adding_a_destination(cut: Cut, when: When) -> None:
 
 
 @pytest.mark.promise("postgres-enqueue-lost-answer")
-@both
+@before_and_after
 @pytest.mark.full_except("after")
-def test_enqueueing(cut: Cut, when: When) -> None:
+def test_job_is_enqueued_once_when_the_connection_drops(cut: CutRig, when: When) -> None:
     fault = cut.at(when, "accept_2")
     job = cut.app.enqueue("plain", {"n": 1}, key="mine")
     assert fault.done
@@ -280,24 +296,22 @@ def test_enqueueing(cut: Cut, when: When) -> None:
 
 @pytest.mark.promise("api-errors")
 @pytest.mark.full
-def test_a_job_without_a_key_whose_answer_was_lost_is_not_to_be_sent_again(
-    cut: Cut, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_lost_enqueue_reply_is_retryable_only_with_a_key(cut: CutRig, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("redrive.ledger.postgres.batch_writer.PATIENCE_S", 0.0)
-    ada = Person(Api(cut.app), cut.app.tokens.create("ada", Role.OPERATOR)[0])
+    ada = ApiUser(Api(cut.app), cut.app.tokens.create("ada", Role.OPERATOR)[0])
     for identity, code in (({"unique": True}, "maybe_done"), ({"key": "mine"}, "ledger_unavailable")):
         fault = cut.at("after", "accept_2")
-        answer = ada.ask("POST", "/jobs", json={"jobs": [{"handler": "plain", "payload": {"n": 1}, **identity}]})
+        response = ada.ask("POST", "/jobs", json={"jobs": [{"handler": "plain", "payload": {"n": 1}, **identity}]})
         assert fault.done
-        assert (answer.status_code, answer.json()["error"]["code"]) == (503, code)
-        assert ("retry-after" in answer.headers) is ("key" in identity)
+        assert (response.status_code, response.json()["error"]["code"]) == (503, code)
+        assert ("retry-after" in response.headers) is ("key" in identity)
     assert cut.count("delivery") == JOBS + 1 + 2, "both had been accepted"
 
 
 @pytest.mark.promise("api-errors", "client-as-library")
 @pytest.mark.full
-def test_a_client_is_told_to_look_before_it_begins_a_second_sweep(
-    cut: Cut, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_lost_sweep_request_raises_maybe_done_unless_it_has_a_time(
+    cut: CutRig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("redrive.ledger.postgres.transact.PATIENCE_S", 0.0)
     notes = Swept.at(f"sqlite:///{tmp_path}/notes.db", tmp_path)
@@ -306,19 +320,19 @@ def test_a_client_is_told_to_look_before_it_begins_a_second_sweep(
     cut.app.sweeps.install()
     server = AsgiServer(Api(cut.app), "127.0.0.1", 0, only=True)
     token = cut.app.tokens.create("ada", Role.ADMIN)[0]
-    with closing(server), Client(server.address, token, patience_s=0) as far:
-        for at, told in ((None, MaybeDone), (datetime(2026, 8, 21, 2, tzinfo=UTC), LedgerUnavailable)):
+    with closing(server), Client(server.address, token, patience_s=0) as client:
+        for at, error_type in ((None, MaybeDone), (datetime(2026, 8, 21, 2, tzinfo=UTC), LedgerUnavailable)):
             fault = cut.at("before", "INSERT INTO redrive.audit")
-            with pytest.raises(told):
-                far.sweeps.run("notes", at)
+            with pytest.raises(error_type):
+                client.sweeps.run("notes", at)
             assert fault.done
     notes.engine.dispose()
 
 
 @pytest.mark.promise("postgres-enqueue-lost-answer")
-@both
+@before_and_after
 @pytest.mark.full_except("before")
-def test_publishing(cut: Cut, when: When) -> None:
+def test_event_is_published_once_when_the_connection_drops(cut: CutRig, when: When) -> None:
     fault = cut.at(when, "publish_2")
     publication = cut.app.publish("ok.happened", {"n": 1}, event_id="mine")
     assert fault.done

@@ -7,14 +7,14 @@ import time
 from typing import Any
 
 import pytest
-from tests.acceptance.crash.conftest import POSTGRES_IN_FULL, MakeRig, everywhere
+from tests.acceptance.crash.conftest import POSTGRES_IN_FULL, MakeRig, on_both_backends
 from tests.acceptance.crash.rig import Process, Rig, until
 
 BEFORE = [("execute.before",), ("connect.before",), ("send.before",)]
 AFTER = [("receive.head",), ("send.after",), ("execute.after",)]
 
 
-def _stopped(make_rig: MakeRig, failpoint: str | None = None, **fields: Any) -> tuple[Rig, Process]:
+def _start_suspended_worker(make_rig: MakeRig, failpoint: str | None = None, **fields: Any) -> tuple[Rig, Process]:
     """A worker that has stopped (at a failpoint, or in its handler) with one lease, and without the write lock."""
     for _ in range(5):
         rig = make_rig(slots=1, **fields)
@@ -27,12 +27,12 @@ def _stopped(make_rig: MakeRig, failpoint: str | None = None, **fields: Any) -> 
     raise AssertionError("it stopped in a transaction every time")
 
 
-def _overtake(rig: Rig, stopped: Process) -> None:
+def _finish_then_resume(rig: Rig, stopped: Process) -> None:
     """Another worker does everything; then the stopped one is let go, and ends by itself."""
     rig.finish()
     assert {row["disposition"] for row in rig.deliveries()} == {"delivered"}
     stopped.signal(signal.SIGCONT)
-    assert stopped.wait() == 0, rig.complaints()
+    assert stopped.wait() == 0, rig.stderr_tails()
 
 
 def _evidence(rig: Rig) -> list[tuple[str, int]]:
@@ -40,43 +40,50 @@ def _evidence(rig: Rig) -> list[tuple[str, int]]:
 
 
 @pytest.mark.promise("stopped-worker-sends-nothing", "postgres-chaos")
-@pytest.mark.parametrize(("place", "failpoint"), everywhere(BEFORE, BEFORE[-1:]), indirect=["place"])
+@pytest.mark.parametrize(
+    ("ledger_factory", "failpoint"), on_both_backends(BEFORE, BEFORE[-1:]), indirect=["ledger_factory"]
+)
 @pytest.mark.full
-def test_stopped_before_the_write_it_sends_nothing_with_the_old_fence(make_rig: MakeRig, failpoint: str) -> None:
-    rig, worker = _stopped(make_rig, failpoint, events={"ok": 1}, jobs={})
-    _overtake(rig, worker)
-    assert [seen["attempt"] for seen in rig.requests()] == ["0.2"]
+def test_worker_suspended_before_sending_sends_nothing_with_a_stale_fence(make_rig: MakeRig, failpoint: str) -> None:
+    rig, worker = _start_suspended_worker(make_rig, failpoint, events={"ok": 1}, jobs={})
+    _finish_then_resume(rig, worker)
+    assert [request["attempt"] for request in rig.requests()] == ["0.2"]
     assert _evidence(rig) == []
-    report = rig.assert_sound()
+    report = rig.assert_consistent()
     assert report.counts["duplicates_explained"] == 0
 
 
 @pytest.mark.promise("duplicates-bounded", "late-old-fence", "contract-on-postgresql")
-@pytest.mark.parametrize(("place", "failpoint"), everywhere(AFTER, AFTER[:1]), indirect=["place"])
+@pytest.mark.parametrize(
+    ("ledger_factory", "failpoint"), on_both_backends(AFTER, AFTER[:1]), indirect=["ledger_factory"]
+)
 @pytest.mark.full_except("sqlite-send.after")
-def test_stopped_after_the_write_its_late_success_is_kept_as_evidence(make_rig: MakeRig, failpoint: str) -> None:
-    rig, worker = _stopped(make_rig, failpoint, events={"ok": 1}, jobs={})
-    _overtake(rig, worker)
-    assert [seen["attempt"] for seen in rig.requests()] == ["0.1", "0.2"]
+def test_late_success_of_a_suspended_worker_is_kept_as_evidence(make_rig: MakeRig, failpoint: str) -> None:
+    rig, worker = _start_suspended_worker(make_rig, failpoint, events={"ok": 1}, jobs={})
+    _finish_then_resume(rig, worker)
+    assert [request["attempt"] for request in rig.requests()] == ["0.1", "0.2"]
     assert _evidence(rig) == [("evidence_delivered", 1)]
     (row,) = rig.deliveries()
-    assert [(a["number"], a["outcome"]) for a in rig.attempts(row["seq"])] == [(1, "unknown"), (2, "delivered")]
-    report = rig.assert_sound()
+    assert [(attempt["number"], attempt["outcome"]) for attempt in rig.attempts(row["seq"])] == [
+        (1, "unknown"),
+        (2, "delivered"),
+    ]
+    report = rig.assert_consistent()
     assert report.counts["duplicates_explained"] == 1
 
 
 @pytest.mark.promise("stopped-worker-sends-nothing")
-@pytest.mark.parametrize("place", POSTGRES_IN_FULL, indirect=True)
+@pytest.mark.parametrize("ledger_factory", POSTGRES_IN_FULL, indirect=True)
 @pytest.mark.full
 def test_a_job_that_was_not_called_yet_is_not_called_with_the_old_fence(make_rig: MakeRig) -> None:
-    rig, worker = _stopped(make_rig, "execute.before", events={}, jobs={"sync": 1})
-    _overtake(rig, worker)
+    rig, worker = _start_suspended_worker(make_rig, "execute.before", events={}, jobs={"sync": 1})
+    _finish_then_resume(rig, worker)
     assert [attempt for _, attempt in rig.starts()] == ["0.2"]
-    rig.assert_sound()
+    rig.assert_consistent()
 
 
 @pytest.mark.promise("stopped-worker-sends-nothing")
-@pytest.mark.parametrize("place", POSTGRES_IN_FULL, indirect=True)
+@pytest.mark.parametrize("ledger_factory", POSTGRES_IN_FULL, indirect=True)
 @pytest.mark.full
 def test_a_job_that_waits_for_a_thread_is_not_called_with_the_old_fence(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"blocking": 2}, threads=1)
@@ -92,43 +99,43 @@ def test_a_job_that_waits_for_a_thread_is_not_called_with_the_old_fence(make_rig
         worker.until_stopped()
     (rig.folder / "release").touch()
     first = rig.starts()[0][0]
-    _overtake(rig, worker)
+    _finish_then_resume(rig, worker)
     calls = rig.starts()
     assert [attempt for delivery, attempt in calls if delivery == first] == ["0.1", "0.2"]
     assert [attempt for delivery, attempt in calls if delivery != first] == ["0.2"]
-    rig.assert_sound()
+    rig.assert_consistent()
 
 
 @pytest.mark.promise("late-old-fence")
-@pytest.mark.parametrize("place", POSTGRES_IN_FULL, indirect=True)
+@pytest.mark.parametrize("ledger_factory", POSTGRES_IN_FULL, indirect=True)
 @pytest.mark.full
 def test_a_job_stopped_in_its_handler_reports_late(make_rig: MakeRig) -> None:
-    rig, worker = _stopped(make_rig, events={}, jobs={"stopping": 1})
-    _overtake(rig, worker)
+    rig, worker = _start_suspended_worker(make_rig, events={}, jobs={"stopping": 1})
+    _finish_then_resume(rig, worker)
     assert [attempt for _, attempt in rig.starts()] == ["0.1", "0.2"]
     assert _evidence(rig) == [("evidence_delivered", 1)]
-    rig.assert_sound()
+    rig.assert_consistent()
 
 
 @pytest.mark.promise("late-delivered-waiting")
 @pytest.mark.full_except("sqlite")
-def test_a_success_that_is_late_but_not_yet_retried_buys_no_second_effect(make_rig: MakeRig) -> None:
+def test_late_success_before_any_retry_delivers_consistently(make_rig: MakeRig) -> None:
     """Stopped past its lease with nobody to reap it: it closes its own attempt, and nothing is sent again."""
-    rig, worker = _stopped(make_rig, "send.after", events={"ok": 1}, jobs={})
+    rig, worker = _start_suspended_worker(make_rig, "send.after", events={"ok": 1}, jobs={})
     (row,) = rig.deliveries()
     until(lambda: bool(row["leased_until"] < time.time_ns() // 1000), "the lease runs out", 10)
     assert row["disposition"] == "leased"
     worker.signal(signal.SIGCONT)
-    assert worker.wait() == 0, rig.complaints()
+    assert worker.wait() == 0, rig.stderr_tails()
     rig.finish()
     (row,) = rig.deliveries()
     assert row["disposition"] == "delivered"
     # Its own reaper and its own outcome race: either the close is late and valid, or the reaper was first.
-    seen = [seen["attempt"] for seen in rig.requests()]
-    outcomes = [a["outcome"] for a in rig.attempts(row["seq"])]
-    assert (seen, outcomes) in (
+    sent_attempts = [request["attempt"] for request in rig.requests()]
+    outcomes = [attempt["outcome"] for attempt in rig.attempts(row["seq"])]
+    assert (sent_attempts, outcomes) in (
         (["0.1"], ["delivered"]),
         (["0.1"], ["unknown"]),
         (["0.1", "0.2"], ["unknown", "delivered"]),
     )
-    rig.assert_sound()
+    rig.assert_consistent()

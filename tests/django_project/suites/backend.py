@@ -79,7 +79,7 @@ class Run(TransactionTestCase):
         results = self.drain(
             flaky.enqueue(0), async_to_sync(create_group.aenqueue)("a"), moved, unserializable.enqueue()
         )
-        assert [one.return_value for one in results[:3]] == [[1, results[0].id, "RUNNING"], "a", "ran"]
+        assert [task_result.return_value for task_result in results[:3]] == [[1, results[0].id, "RUNNING"], "a", "ran"]
         self.assertRaises(ResultUnavailable, lambda: results[3].return_value)
         for result in results:
             assert (result.status, result.attempts, result.errors) == ("SUCCESSFUL", 1, [])
@@ -94,11 +94,11 @@ class Run(TransactionTestCase):
         )
         assert (retried.return_value[0], retried.attempts, len(retried.errors)) == (3, 3, 2)
         assert retried.started_at < retried.last_attempted_at
-        assert all(one.status == "FAILED" and one.finished_at for one in failed)
-        classes = [[error.exception_class for error in one.errors] for one in failed]
+        assert all(failed_result.status == "FAILED" and failed_result.finished_at for failed_result in failed)
+        classes = [[error.exception_class for error in failed_result.errors] for failed_result in failed]
         assert classes == [[KeyError], [KeyError] * 3, [TimeoutError], [JobCancelled]]
         assert "shop/background.py" in failed[0].errors[0].traceback
-        assert ["mailbox" in one.errors[0].traceback for one in failed[:2]] == [False, True]
+        assert ["mailbox" in failed_result.errors[0].traceback for failed_result in failed[:2]] == [False, True]
         for result in failed[:3]:
             assert self.signals[result.id] == ["READY", *["RUNNING"] * result.attempts, "FAILED"]
 
@@ -129,7 +129,9 @@ class Run(TransactionTestCase):
         jobs = [app.enqueue("django.default", payload, key=UNIQUE).delivery_id for payload in payloads]
         app.enqueue("django.default", valid, key=UNIQUE)
         self.drain()
-        assert {one.delivery: one.category for one in self.box.dead_letters()} == dict.fromkeys(jobs, "payload_invalid")
+        assert {dead_letter.delivery: dead_letter.category for dead_letter in self.box.dead_letters()} == dict.fromkeys(
+            jobs, "payload_invalid"
+        )
         for job in jobs:
             self.assertRaises(TaskResultDoesNotExist, default_task_backend.get_result, job)
         assert calls == ["valid"]

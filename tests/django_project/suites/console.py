@@ -34,7 +34,7 @@ class Console(TransactionTestCase):
         staff, viewer = log_in("staff", is_staff=True), log_in("viewer", "viewer")
         operator, inactive = log_in("operator", "viewer", "operator"), log_in("gone", "admin", is_active=False)
         assert self.client.get(page).url == f"/accounts/login/?next={page}"
-        assert [one.get(page).status_code for one in (inactive, staff, viewer)] == [302, 403, 200]
+        assert [client.get(page).status_code for client in (inactive, staff, viewer)] == [302, 403, 200]
         self.assertContains(operator.get(page), f'action="{page}/cancel"')
         assert post(viewer, f"{page}/cancel").status_code == 403
         assert post(operator, f"{page}/cancel", "http://other.test").status_code == 403

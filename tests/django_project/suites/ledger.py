@@ -35,8 +35,8 @@ class Committed(TransactionTestCase):
     def test_a_key_is_free_in_each_test(self):
         job = create_group.using(key=2).enqueue("staff")
         assert job.created
-        call_command("redrive", "delivery", "show", job.delivery_id, "-o", "json", stdout=(out := io.StringIO()))
-        assert json.loads(out.getvalue())["handler"] == create_group.name
+        call_command("redrive", "delivery", "show", job.delivery_id, "-o", "json", stdout=(stdout := io.StringIO()))
+        assert json.loads(stdout.getvalue())["handler"] == create_group.name
         with self.assertRaises(CommandError):
             call_command("redrive", "delivery", "show", "nonsense", stderr=io.StringIO())
 

@@ -14,28 +14,32 @@ from redrive.errors import InvalidInput
 NOTES = {"table": "crm.note", "tenant": "tenant_id", "age": "created_at", "keep": "7y", "holds": False}
 
 
-def test_a_policy() -> None:
+def test_policy_version_depends_on_keep_but_not_on_tuning_options() -> None:
     policy = parse_policies({"notes": NOTES})["notes"]
     assert (policy.table, policy.key, policy.keep_us, policy.holds) == ("crm.note", "id", 7 * 366 * DAY, None)
-    other = parse_policies({"notes": {**NOTES, "keep": "8y"}})["notes"]
-    assert policy.version != other.version
-    how = {"batch": 7, "lock_timeout": "2s", "statement_timeout": "1m", "tenants": {"table": "a", "column": "id"}}
-    hasty = parse_policies({"notes": {**NOTES, **how}})["notes"]
-    assert (hasty.version, hasty.lock_timeout, hasty.statement_timeout) == (policy.version, 2000, 60_000)
+    longer_policy = parse_policies({"notes": {**NOTES, "keep": "8y"}})["notes"]
+    assert policy.version != longer_policy.version
+    tuning = {"batch": 7, "lock_timeout": "2s", "statement_timeout": "1m", "tenants": {"table": "a", "column": "id"}}
+    tuned_policy = parse_policies({"notes": {**NOTES, **tuning}})["notes"]
+    assert (tuned_policy.version, tuned_policy.lock_timeout, tuned_policy.statement_timeout) == (
+        policy.version,
+        2000,
+        60_000,
+    )
 
 
 def test_a_policys_version_is_the_same_in_every_release() -> None:
     """Receipts have it. It depends on where other policies find holds, too."""
     holds = {"table": "legal_hold", "object": "note_id", "tenant": "tenant_id", "released": "released_at"}
     lines = {"table": "line", "holds": {"table": "line_hold", "object": "line_id"}}
-    given = {
+    config = {
         "alone": {**NOTES, "table": "mail"},
         "notes": {**NOTES, "holds": holds, "children": [{"table": "crm.line", "column": "note_id"}]},
         "customers": {**NOTES, "holds": {**holds, "names": "customer_id"}, "database": "env:CRM"},
         "lines": {**NOTES, **lines, "age": "at", "unit": "ms", "anonymise": ["text"]},
     }
-    found = with_shared_sources(parse_policies(given))
-    assert {name: policy.version for name, policy in found.items()} == {
+    policies = with_shared_sources(parse_policies(config))
+    assert {name: policy.version for name, policy in policies.items()} == {
         "alone": "eb1f65f93049",
         "notes": "3fbca54dd66a",
         "customers": "ee35246af2c0",
@@ -44,7 +48,7 @@ def test_a_policys_version_is_the_same_in_every_release() -> None:
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "message"),
     [
         ({"holds": None}, "holds must"),
         ({"table": "note; DROP TABLE note"}, "table is not a valid name"),
@@ -76,18 +80,18 @@ def test_a_policys_version_is_the_same_in_every_release() -> None:
         ({"health": {"query": 1}}, "health.query must be text"),
     ],
 )
-def test_mistakes_are_named(change: dict[str, Any], said: str) -> None:
+def test_invalid_option_is_named_in_the_error(change: dict[str, Any], message: str) -> None:
     with pytest.raises(InvalidInput) as raised:
         parse_policies({"notes": {**NOTES, **change}})
-    assert said in raised.value.message
+    assert message in raised.value.message
 
 
-def test_a_policys_name_is_told_from_its_sweeps_time() -> None:
+def test_policy_name_cannot_contain_a_colon() -> None:
     with pytest.raises(InvalidInput, match="colon"):
         parse_policies({"crm:notes": NOTES})
 
 
-def test_holds_must_be_said() -> None:
+def test_holds_option_is_required() -> None:
     with pytest.raises(InvalidInput, match=r"cleanup\.notes: holds is missing") as raised:
         parse_policies({"notes": {name: value for name, value in NOTES.items() if name != "holds"}})
     assert raised.value.hint is not None
@@ -110,8 +114,12 @@ def test_months_and_max_share_do_not_change_an_equivalent_policys_version() -> N
     ],
 )
 def test_a_sweep_cannot_continue_without_an_option_that_it_began_with(option: dict[str, Any]) -> None:
-    began, now = (parse_policies({"notes": {**NOTES, **change}})["notes"] for change in (option, {}))
-    assert (began.may_do(began.subject), now.may_do(began.subject), now.version == began.version) == (
+    original, current = (parse_policies({"notes": {**NOTES, **change}})["notes"] for change in (option, {}))
+    assert (
+        original.may_do(original.subject),
+        current.may_do(original.subject),
+        current.version == original.version,
+    ) == (
         True,
         False,
         False,

@@ -4,37 +4,40 @@ from __future__ import annotations
 
 import pytest
 from tests.unit.doctor.test_rules import HOOK, job
-from tests.unit.test_named_commands import unknown
+from tests.unit.test_named_commands import unknown_commands
 
 from redrive.doctor.advice import AdviceTarget, advised, chosen_again
 from redrive.doctor.diagnosis import examine
 from redrive.doctor.entry import LogEntry
 from redrive.doctor.rules import ADVICE, Rule
 
-ABOUT = {"event": "order-1", "destination": HOOK, "max_attempts": 3}
+COMMON_FIELDS = {"event": "order-1", "destination": HOOK, "max_attempts": 3}
 LATE = {"retry_at": 2_000_000_000_000_000, "expires_at": 1_766_491_260_000_000}
 WEBHOOK = AdviceTarget("--destination accounting --tenant acme", "accounting --tenant acme")
 JOB = AdviceTarget("--handler pay")
 
 
 def loop() -> list[LogEntry]:
-    return [entry for number in range(6) for entry in job(f"order-1-{number}", 600 * number, "fff", **ABOUT)]
+    return [entry for number in range(6) for entry in job(f"order-1-{number}", 600 * number, "fff", **COMMON_FIELDS)]
 
 
 def replays() -> list[LogEntry]:
-    first = job("dlv_a", 0, "fff", **ABOUT)
-    return [*first, *(one for at in (600, 1200) for one in job("dlv_a", at, "fff", replay_of="dlv_a", **ABOUT))]
+    first = job("dlv_a", 0, "fff", **COMMON_FIELDS)
+    return [
+        *first,
+        *(entry for at in (600, 1200) for entry in job("dlv_a", at, "fff", replay_of="dlv_a", **COMMON_FIELDS)),
+    ]
 
 
-def several(ends: str) -> list[LogEntry]:
-    found = [job(f"j{n}", 10 * n, ends, event=f"e{n}", destination=HOOK, max_attempts=3) for n in range(6)]
-    saved = job("saved", 0, "fd", event="e", destination="elsewhere", max_attempts=3)
-    return [entry for one in [*found, saved] for entry in one]
+def several_jobs(outcomes: str) -> list[LogEntry]:
+    jobs = [job(f"j{n}", 10 * n, outcomes, event=f"e{n}", destination=HOOK, max_attempts=3) for n in range(6)]
+    recovered = job("saved", 0, "fd", event="e", destination="elsewhere", max_attempts=3)
+    return [entry for job_entries in [*jobs, recovered] for entry in job_entries]
 
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize(
-    ("entries", "rule", "webhook", "own"),
+    ("entries", "rule", "webhook_command", "job_command"),
     [
         (
             loop(),
@@ -45,41 +48,43 @@ def several(ends: str) -> list[LogEntry]:
         (loop(), Rule.SEVERAL_IDS, ADVICE[Rule.SEVERAL_IDS], ADVICE[Rule.SEVERAL_IDS]),
         (replays(), Rule.REPLAY_OF_REPLAY, "redrive timeline dlv_a", "redrive timeline dlv_a"),
         (
-            job("late", 0, "f", **ABOUT, **LATE),
+            job("late", 0, "f", **COMMON_FIELDS, **LATE),
             Rule.AGE_TOO_SHORT,
             "redrive destination change accounting --tenant acme --max-age 120s --reason ...",
             ADVICE[Rule.AGE_TOO_SHORT],
         ),
         (
-            several("fff"),
+            several_jobs("fff"),
             Rule.NEVER_SUCCEEDS,
             "redrive destination test accounting --tenant acme",
             "redrive pause --handler pay --reason ...",
         ),
         (
-            several("ffd"),
+            several_jobs("ffd"),
             Rule.ONLY_JUST,
             "redrive destination change accounting --tenant acme --max-attempts 6 --reason ...",
             ADVICE[Rule.ONLY_JUST],
         ),
     ],
 )
-def test_each_finding_names_what_to_run(entries: list[LogEntry], rule: Rule, webhook: str, own: str) -> None:
-    for target, wanted in ((WEBHOOK, webhook), (JOB, own)):
-        told = [
+def test_each_finding_names_what_to_run(
+    entries: list[LogEntry], rule: Rule, webhook_command: str, job_command: str
+) -> None:
+    for target, expected in ((WEBHOOK, webhook_command), (JOB, job_command)):
+        advice = [
             finding.advice
             for suspect in examine(entries).suspects
             for finding in advised(suspect, target).findings
             if finding.rule is rule
         ]
-        assert told == [wanted]
-        assert unknown(wanted) == []
+        assert advice == [expected]
+        assert unknown_commands(expected) == []
 
 
-def test_a_plans_selection_is_chosen_anew_as_it_was() -> None:
-    chosen = {"destination": "ac me", "event_type": "order.*", "since": 1_766_491_200_000_000, "generations": 3}
-    told, since = chosen_again(chosen), "2025-12-23T12:00:00.000000Z"
-    assert told == f"redrive plan create --destination 'ac me' --event-type 'order.*' --since {since}"
-    assert unknown(told.replace("'", "")) == []
+def test_plan_selection_is_rendered_as_an_equivalent_command() -> None:
+    selection = {"destination": "ac me", "event_type": "order.*", "since": 1_766_491_200_000_000, "generations": 3}
+    command, since = chosen_again(selection), "2025-12-23T12:00:00.000000Z"
+    assert command == f"redrive plan create --destination 'ac me' --event-type 'order.*' --since {since}"
+    assert unknown_commands(command.replace("'", "")) == []
     assert chosen_again({"deliveries": 3}) == "redrive dead count"
     assert chosen_again({"destination": "a", "event_types": ["order.*"]}) == "redrive dead count", "no option says that"

@@ -35,11 +35,13 @@ LOOPS = {"shop.charge": ["no_limit"], "shop.sync": ["replay_of_replay"]}
 def test_only_the_loops_of_a_real_celery_run_are_reported(sample: str, expected: dict[str, list[str]]) -> None:
     entries = LogReader().entries((SAMPLES / sample).read_bytes())
     suspects = examine(entries).suspects
-    assert {one.delivery.destination: [finding.rule for finding in one.findings] for one in suspects} == expected
-    ends = Counter((entry.destination, entry.step, entry.error) for entry in entries)
-    assert ends["shop.report", LogStep.FAILED, "OSError"] == 5
-    assert ends["shop.sync", LogStep.FAILED, "TimeoutError"] == 8
-    assert ends["shop.mail", LogStep.DELIVERED, ""] == 3
+    assert {
+        suspect.delivery.destination: [finding.rule for finding in suspect.findings] for suspect in suspects
+    } == expected
+    step_counts = Counter((entry.destination, entry.step, entry.error) for entry in entries)
+    assert step_counts["shop.report", LogStep.FAILED, "OSError"] == 5
+    assert step_counts["shop.sync", LogStep.FAILED, "TimeoutError"] == 8
+    assert step_counts["shop.mail", LogStep.DELIVERED, ""] == 3
 
 
 @pytest.mark.parametrize("sample", ["worker.log", "events.txt"])
@@ -91,8 +93,8 @@ def test_a_large_document_is_decoded_entry_by_entry(shape: str, monkeypatch: pyt
         "array": jobs,
         "wrapped": {"count": 100, "jobs": jobs, "next": None},
         "nested": {"data": {"items": jobs}},
-        "keyed": {one["id"]: one for one in jobs},
-        "strings": [json.dumps(one) for one in jobs],
+        "keyed": {record["id"]: record for record in jobs},
+        "strings": [json.dumps(record) for record in jobs],
     }
     data = json.dumps(shapes[shape]).encode()
     expected, reader = LogReader().entries(data), LogReader()

@@ -32,11 +32,11 @@ def lines(*rows: dict[str, Any]) -> str:
     return "".join(json.dumps(row) + "\n" for row in rows)
 
 
-ABOUT = {"event": "Bestellung-Ä7", "destination": "https://erp.example/hooks"}
+COMMON_FIELDS = {"event": "Bestellung-Ä7", "destination": "https://erp.example/hooks"}
 EXPECTED = [
-    LogEntry(us(AT), "job-1", LogStep.ENQUEUED, **ABOUT),
-    LogEntry(us(AT + 1.5), "job-1", LogStep.FAILED, 1, error="Timeout, after 30 s", **ABOUT),
-    LogEntry(us(AT + 60), "job-1", LogStep.DELIVERED, 2, **ABOUT),
+    LogEntry(us(AT), "job-1", LogStep.ENQUEUED, **COMMON_FIELDS),
+    LogEntry(us(AT + 1.5), "job-1", LogStep.FAILED, 1, error="Timeout, after 30 s", **COMMON_FIELDS),
+    LogEntry(us(AT + 60), "job-1", LogStep.DELIVERED, 2, **COMMON_FIELDS),
 ]
 CELLS = [line.split(",", 6) for line in CSV.replace('"', "").splitlines()]
 SWAPPED = "\n".join(",".join(f'"{cell}"' for cell in reversed(row)) for row in CELLS)
@@ -81,11 +81,11 @@ SWAPPED = "\n".join(",".join(f'"{cell}"' for cell in reversed(row)) for row in C
         *["twice", "sum", "JSON", "JSON Lines in UTF-16", "JSON from a page", "JSON Lines with others between"],
     ],
 )
-def test_one_log_in_the_forms_that_people_save_it_in(data: bytes) -> None:
+def test_same_log_parses_equally_in_every_file_format(data: bytes) -> None:
     assert list(dict.fromkeys(read(data))) == EXPECTED
 
 
-MARKS = ",;|\t" * 4
+SEPARATORS = ",;|\t" * 4
 """As many separators of each kind as a row of :func:`failures` has."""
 
 
@@ -108,8 +108,11 @@ def failures(separator: str, errors: dict[int, str]) -> str:
         ({5: '"no" they said', 99: '"refused'}, {5: "no they said", 99: "refused"}),
         ({5: '"Traceback\n  main\n  run ""x""\nOSError"'}, {5: 'Traceback\n  main\n  run "x"\nOSError'}),
         ({5: '"a, b; c|\td\ne, f; g|\th"'}, {5: "a, b; c|\td\ne, f; g|\th"}),
-        ({5: f'"twice\nINSERT{MARKS}\nVALUES (17{MARKS}9)"'}, {5: f"twice\nINSERT{MARKS}\nVALUES (17{MARKS}9)"}),
-        ({5: f'"twice:\n17{MARKS}9\n\n18{MARKS}9"'}, {5: f"twice:\n17{MARKS}9\n\n18{MARKS}9"}),
+        (
+            {5: f'"twice\nINSERT{SEPARATORS}\nVALUES (17{SEPARATORS}9)"'},
+            {5: f"twice\nINSERT{SEPARATORS}\nVALUES (17{SEPARATORS}9)"},
+        ),
+        ({5: f'"twice:\n17{SEPARATORS}9\n\n18{SEPARATORS}9"'}, {5: f"twice:\n17{SEPARATORS}9\n\n18{SEPARATORS}9"}),
         ({5: '"', 6: '"'}, {5: "", 6: ""}),
         ({5: '"', 7: "refused\n", 50: '"'}, {5: "", 7: "refused", 50: ""}),
     ],
@@ -126,20 +129,20 @@ def failures(separator: str, errors: dict[int, str]) -> str:
         "with a blank line between",
     ],
 )
-def test_a_quote_takes_no_rows_away(separator: str, errors: dict[int, str], read_as: dict[int, str]) -> None:
+def test_stray_quote_does_not_swallow_rows(separator: str, errors: dict[int, str], read_as: dict[int, str]) -> None:
     reader = LogReader()
-    found = reader.entries(failures(separator, errors).encode())
-    assert [entry.job for entry in found] == [f"job-{number}" for number in range(100)]
-    assert {number: found[number].error for number in errors} == read_as
+    entries = reader.entries(failures(separator, errors).encode())
+    assert [entry.job for entry in entries] == [f"job-{number}" for number in range(100)]
+    assert {number: entries[number].error for number in errors} == read_as
     assert reader.notes == []
 
 
 @pytest.mark.promise("doctor-reads-what-people-save")
-@pytest.mark.parametrize("left", [3, 10, 13, 17, 24])
-def test_a_table_that_is_cut_off_says_so(left: int) -> None:
+@pytest.mark.parametrize("kept_chars", [3, 10, 13, 17, 24])
+def test_truncated_table_is_reported(kept_chars: int) -> None:
     log, reader = failures(",", {}), LogReader()
     begin = log.rindex(str(AT + 60 * 99))
-    assert len(reader.entries(log[: begin + left].encode())) == 99
+    assert len(reader.entries(log[: begin + kept_chars].encode())) == 99
     (note,) = reader.notes
     assert "line 101 " in note
     assert "cut off" in note
@@ -147,26 +150,26 @@ def test_a_table_that_is_cut_off_says_so(left: int) -> None:
 
 @pytest.mark.promise("doctor-reads-what-people-save")
 @pytest.mark.parametrize("indent", [None, 1])
-def test_a_list_that_is_cut_off_says_so(indent: int | None) -> None:
+def test_truncated_json_list_is_reported(indent: int | None) -> None:
     log = json.dumps([{"id": f"job-{number}", "time": AT} for number in range(9)], indent=indent)
-    whole, cut = LogReader(), LogReader()
-    assert len(whole.entries(log.encode())) == 9
-    assert len(cut.entries(log[: log.index("job-5") - 9].rpartition("}")[0].encode() + b"},")) == 5
-    assert whole.notes == []
-    (note,) = cut.notes
+    complete_reader, truncated_reader = LogReader(), LogReader()
+    assert len(complete_reader.entries(log.encode())) == 9
+    assert len(truncated_reader.entries(log[: log.index("job-5") - 9].rpartition("}")[0].encode() + b"},")) == 5
+    assert complete_reader.notes == []
+    (note,) = truncated_reader.notes
     assert "cut off" in note
 
 
 @pytest.mark.promise("doctor-reads-what-people-save")
 @pytest.mark.parametrize("entry", ['{"id": 7, "time": 1766491200}', '[\n  {"id": 7, "time": 1766491200},\n  ...\n]'])
-def test_one_entry_that_was_copied_from_a_page(entry: str) -> None:
+def test_entry_in_a_markdown_code_fence_is_read(entry: str) -> None:
     reader = LogReader()
-    assert [found.job for found in reader.entries(f"```json\n{entry}\n```\n".encode())] == ["7"]
+    assert [parsed.job for parsed in reader.entries(f"```json\n{entry}\n```\n".encode())] == ["7"]
     assert not any("```" in note or "cut off" in note for note in reader.notes)
 
 
 @pytest.mark.promise("doctor-reads-what-people-save")
-def test_what_is_no_entry_is_told() -> None:
+def test_skipped_rows_are_reported_in_a_note() -> None:
     reader = LogReader()
     units = CSV.replace("\n", "\n,,-,-,,,\n", 1)
     assert len(reader.entries((units + "Total,,,3,,,\n(3 rows)\n").encode())) == 3
@@ -176,7 +179,7 @@ def test_what_is_no_entry_is_told() -> None:
 
 @pytest.mark.promise("doctor-reads-what-people-save")
 @pytest.mark.full
-def test_more_entries_than_can_be_examined_are_refused_before_any_is_looked_at() -> None:
+def test_too_many_entries_are_refused_before_parsing() -> None:
     row = f"{AT},job-1,vanished\n"
     with pytest.raises(InvalidInput, match="more than 500,000 entries"):
         read("time,id,what\n" + row * (MAX_ENTRIES + 1))
@@ -204,7 +207,7 @@ def test_times_in_any_unit(time: Any) -> None:
         *[253402300799, 253402300799999],  # 9999-12-31 as Unix time
     ],
 )
-def test_what_programs_write_for_never_or_no_time_is_none(never: Any) -> None:
+def test_placeholders_for_no_time_are_read_as_none(never: Any) -> None:
     (entry,) = read(lines({"id": 7, "time": AT, "expires_at": never, "retry_at": never}))
     assert (entry.expires_at, entry.retry_at) == (None, None)
     task = {"type": "task-received", "uuid": "a", "timestamp": AT, "expires": never, "eta": never}
@@ -213,7 +216,7 @@ def test_what_programs_write_for_never_or_no_time_is_none(never: Any) -> None:
 
 @pytest.mark.promise("doctor-reads-what-people-save")
 @pytest.mark.parametrize("unclear", ["03/04/2026 10:00", "1.76649E+12", "in 5 minutes"])
-def test_a_later_time_that_cannot_be_read_is_told(unclear: str) -> None:
+def test_unparseable_expiry_time_is_refused(unclear: str) -> None:
     with pytest.raises(InvalidInput, match=r"line 1: .* parsed as a time"):
         read(lines({"id": 7, "time": AT, "expires_at": unclear}))
 
@@ -236,7 +239,7 @@ def test_impossible_times_are_refused(time: Any) -> None:
         *[("1\u202f000", 1000), ("1,234,567", 1_234_567), ("1,000.00", 1000), ("1,00,000", None), ("many", None)],
     ],
 )
-def test_attempts_as_spreadsheets_write_numbers(text: str, count: int | None) -> None:
+def test_attempt_numbers_in_spreadsheet_formats_are_read(text: str, count: int | None) -> None:
     assert read(lines({"id": 7, "time": AT, "attempt": text}))[0].attempt == count
 
 
@@ -247,7 +250,7 @@ def test_the_first_column_may_have_any_name() -> None:
 
 @pytest.mark.promise("doctor-reads-what-people-save")
 @pytest.mark.parametrize(
-    ("text", "says", "hint"),
+    ("text", "message", "hint"),
     [
         ("", "empty", None),
         ("a;b\n1;2\n", "the first line is: a;b", "--column time="),
@@ -266,15 +269,15 @@ def test_the_first_column_may_have_any_name() -> None:
         ('{"id": 1, "time": 1766491200}\n[{"id": 2, "time": 1766491200}, {"id": 3}]', "line 2, entry 2 has no", None),
     ],
 )
-def test_what_cannot_be_read_is_told_with_its_line(text: str, says: str, hint: str | None) -> None:
+def test_parse_error_names_its_line(text: str, message: str, hint: str | None) -> None:
     with pytest.raises(InvalidInput) as caught:
         read(text.encode("latin-1"))
-    assert says in caught.value.message
+    assert message in caught.value.message
     assert hint is None or hint in (caught.value.hint or "")
 
 
 @pytest.mark.promise("doctor-reads-what-people-save")
-def test_other_names_and_dates_as_the_caller_says() -> None:
+def test_column_mapping_and_day_first_options() -> None:
     text = "when,job_ref,code\n03/04/2026 10:00,a,503\n"
     columns = {"time": "when", "id": "job_ref", "what": "code"}
     (april,) = read(text, columns=columns, day_first=True)
@@ -284,7 +287,7 @@ def test_other_names_and_dates_as_the_caller_says() -> None:
         read(text, columns={"jobs": "job_ref"})
 
 
-def told(entries: list[LogEntry]) -> list[tuple[float, str, str, int | None]]:
+def summarize(entries: list[LogEntry]) -> list[tuple[float, str, str, int | None]]:
     """Seconds after the first, the job, what happened and the attempt."""
     return [((entry.at - entries[0].at) / 1e6, entry.job, entry.step.value, entry.attempt) for entry in entries]
 
@@ -303,7 +306,7 @@ def test_bullmq_jobs() -> None:
     del delayed["finishedOn"]
     cut = {**failed, "id": "10", "stacktrace": ["Error: 3"], "opts": {"attempts": 3, "stackTraceLimit": 1}}
     entries = read(json.dumps([failed, late, delayed, cut], indent=1))
-    assert told(entries) == [
+    assert summarize(entries) == [
         (0, "bull:out:7", "enqueued", None),
         (9, "bull:out:7", "failed", 3),
         (0, "bull:out:8", "enqueued", None),
@@ -329,7 +332,7 @@ def test_bullmq_events() -> None:
         {"event": "drained"},
     ]
     entries = read(lines(*({"id": f"{(AT + n) * 1000}-0", **event} for n, event in enumerate(events))))
-    assert [one[2] for one in told(entries)] == ["enqueued", "enqueued", "started", "failed", "enqueued"]
+    assert [row[2] for row in summarize(entries)] == ["enqueued", "enqueued", "started", "failed", "enqueued"]
     assert [entry.replay_of for entry in entries] == ["", "", "", "", "7"]
 
 
@@ -342,7 +345,7 @@ def test_celery_events() -> None:
         "clock": 5,
         "utcoffset": 0,
     }
-    whole = {
+    task_details = {
         "name": "shop.send",
         "args": "(42,)",
         "kwargs": "{}",
@@ -353,16 +356,16 @@ def test_celery_events() -> None:
     entries = read(
         lines(
             {"type": "worker-heartbeat", "hostname": "celery@w1", "timestamp": AT, "freq": 2.0},
-            {"type": "task-sent", **task, **whole, "hostname": "gen1@web-1", "retries": 0, "timestamp": AT},
-            {"type": "task-received", **task, **whole, "retries": 0, "timestamp": AT + 0.25},
+            {"type": "task-sent", **task, **task_details, "hostname": "gen1@web-1", "retries": 0, "timestamp": AT},
+            {"type": "task-received", **task, **task_details, "retries": 0, "timestamp": AT + 0.25},
             {"type": "task-started", **task, "timestamp": AT + 0.5},
             {"type": "task-retried", **task, "exception": "ConnectionError('refused')", "timestamp": AT + 1},
-            {"type": "task-received", **task, **whole, "retries": 1, "eta": "2025-12-23T12:03:01+00:00",
+            {"type": "task-received", **task, **task_details, "retries": 1, "eta": "2025-12-23T12:03:01+00:00",
              "expires": "2025-12-23T12:01:00+00:00", "timestamp": AT + 2},
             {"type": "task-succeeded", **task, "result": "None", "runtime": 0.1, "timestamp": AT + 181},
         )
     )  # fmt: skip
-    assert [one[2:] for one in told(entries)] == [
+    assert [row[2:] for row in summarize(entries)] == [
         *[("enqueued", None), ("started", 1), ("failed", None), ("started", 2), ("delivered", None)]
     ]
     assert (entries[0].producer, entries[0].destination, entries[2].error) == (
@@ -374,7 +377,7 @@ def test_celery_events() -> None:
 
 
 @pytest.mark.promise("doctor-knows-queues")
-def test_the_tasks_of_flower() -> None:
+def test_flower_tasks() -> None:
     task = {
         "args": "[3, 4]", "kwargs": "{}", "eta": None, "exception": None, "expires": None, "failed": None,
         "name": "tasks.add", "received": AT + 0.1, "result": "'7'", "retried": None, "retries": 0, "sent": None,
@@ -382,7 +385,7 @@ def test_the_tasks_of_flower() -> None:
     }  # fmt: skip
     failed = task | {"state": "FAILURE", "succeeded": None, "failed": AT + 5, "exception": "ValueError()", "retries": 3}
     entries = read(json.dumps({"a": task | {"uuid": "a"}, "b": failed | {"uuid": "b"}}))
-    assert [one[1:] for one in told(entries)] == [
+    assert [row[1:] for row in summarize(entries)] == [
         *[("a", "started", 1), ("a", "delivered", 1), ("b", "started", 4), ("b", "failed", 4)]
     ]
 
@@ -395,7 +398,7 @@ def test_sidekiq_jobs() -> None:
         "failed_at": AT + 1.0, "retry_count": 4, "retried_at": AT + 51.0,
     }  # fmt: skip
     entries = read(lines(dead, dead | {"jid": "c", "created_at": AT * 1000, "retry": True}))
-    assert told(entries[:3]) == [
+    assert summarize(entries[:3]) == [
         (0, dead["jid"], "enqueued", None),
         (1, dead["jid"], "failed", 1),
         (51, dead["jid"], "failed", 5),
@@ -413,7 +416,7 @@ def test_sidekiq_jobs_of_active_job_keep_their_id() -> None:
 
 
 @pytest.mark.promise("doctor-knows-queues")
-def test_the_log_of_sidekiq() -> None:
+def test_sidekiq_log() -> None:
     def line(second: int, message: str, **context: str) -> dict[str, Any]:
         return {
             "ts": f"2025-12-23T12:00:{second:02}.000Z",
@@ -424,14 +427,18 @@ def test_the_log_of_sidekiq() -> None:
             "ctx": context,
         }
 
-    about = {"class": "HookJob", "jid": "b4"}
+    job_context = {"class": "HookJob", "jid": "b4"}
     log = [
         line(0, "Booted Rails"),
-        line(1, "start", **about),
-        line(2, "fail", elapsed="1.0", **about),
-        line(9, "done", **about),
+        line(1, "start", **job_context),
+        line(2, "fail", elapsed="1.0", **job_context),
+        line(9, "done", **job_context),
     ]
-    assert [one[1:3] for one in told(read(lines(*log)))] == [("b4", "started"), ("b4", "failed"), ("b4", "delivered")]
+    assert [row[1:3] for row in summarize(read(lines(*log)))] == [
+        ("b4", "started"),
+        ("b4", "failed"),
+        ("b4", "delivered"),
+    ]
 
 
 @pytest.mark.promise("doctor-knows-queues")
@@ -448,16 +455,16 @@ def test_sqs_messages() -> None:
     def wrapped(signature: str) -> str:
         return json.dumps({"Type": "Notification", "TopicArn": "arn", "Message": "42", "Signature": signature})
 
-    answers = [{"Messages": [message(1, wrapped("a"))]}, {"Messages": [message(3, wrapped("b"))]}]
-    entries = read("\n".join(json.dumps(answer, indent=4) for answer in answers))
-    seen = [(0, "m1", "enqueued", None), (0.5, "m1", "started", 1)]
-    assert told(entries) == [*seen, seen[0], (0.5, "m1", "started", 3)]
+    responses = [{"Messages": [message(1, wrapped("a"))]}, {"Messages": [message(3, wrapped("b"))]}]
+    entries = read("\n".join(json.dumps(response, indent=4) for response in responses))
+    first_receive = [(0, "m1", "enqueued", None), (0.5, "m1", "started", 1)]
+    assert summarize(entries) == [*first_receive, first_receive[0], (0.5, "m1", "started", 3)]
     assert len({entry.payload for entry in entries}) == 1
     record = {"messageId": "m1", "body": "42", "eventSourceARN": "arn:aws:sqs:x:1:out"}
     received = read(json.dumps({"Records": [record | {"attributes": message(2, "")["Attributes"]}]}))[1]
     assert (received.destination, received.attempt, received.producer) == ("out", 2, "AIDA:web-1")
 
 
-def test_a_queue_can_be_named() -> None:
+def test_explicit_queue_format_overrides_detection() -> None:
     with pytest.raises(InvalidInput, match=r"no row.*celery"):
         read(CSV, queue=LogFormat.CELERY)

@@ -21,40 +21,40 @@ START = 1_766_491_200
 HOOK = "https://erp.example/hooks"
 
 
-def job(name: str, at: float, ends: str, *, delay: float = 60, first: int = 1, **common: Any) -> list[LogEntry]:
-    """A job's entries: enqueued ``at`` seconds after the start, an attempt for each of ``ends`` (``f`` or ``d``)."""
+def job(name: str, at: float, outcomes: str, *, delay: float = 60, first: int = 1, **common: Any) -> list[LogEntry]:
+    """A job's entries: enqueued ``at`` seconds after the start, an attempt for each of ``outcomes`` (``f`` or ``d``)."""
     moment = round((START + at) * 1e6)
-    found = [LogEntry(moment, name, LogStep.ENQUEUED, **common)]
-    for number, end in enumerate(ends, first):
-        found.append(LogEntry(moment + 1_000_000, name, LogStep.STARTED, number, **common))
-        ended = LogStep.FAILED if end == "f" else LogStep.DELIVERED
-        found.append(LogEntry(moment + 2_000_000, name, ended, number, **common))
+    entries = [LogEntry(moment, name, LogStep.ENQUEUED, **common)]
+    for number, outcome in enumerate(outcomes, first):
+        entries.append(LogEntry(moment + 1_000_000, name, LogStep.STARTED, number, **common))
+        final_step = LogStep.FAILED if outcome == "f" else LogStep.DELIVERED
+        entries.append(LogEntry(moment + 2_000_000, name, final_step, number, **common))
         moment += round(delay * 1e6)
-    return found
+    return entries
 
 
 def traffic(seed: int = 1, count: int = 300, **common: Any) -> list[LogEntry]:
     """Ordinary deliveries: most succeed at once, some after retries, and a few are given up."""
-    choose = random.Random(seed)
-    found: list[LogEntry] = []
+    rng = random.Random(seed)
+    entries: list[LogEntry] = []
     for number in range(count):
-        ends = choose.choices(["d", "fd", "ffd", "fffffd"[-5:], "fffff"], [80, 10, 6, 2, 2])[0]
-        about = {"event": f"order-{number}", "destination": HOOK, "max_attempts": 5, "producer": f"web-{number % 3}"}
-        name = str(UUID(int=choose.getrandbits(128)))
-        found += job(name, choose.uniform(0, 7200), ends, **{**about, **common})
-    return found
+        outcomes = rng.choices(["d", "fd", "ffd", "fffffd"[-5:], "fffff"], [80, 10, 6, 2, 2])[0]
+        fields = {"event": f"order-{number}", "destination": HOOK, "max_attempts": 5, "producer": f"web-{number % 3}"}
+        name = str(UUID(int=rng.getrandbits(128)))
+        entries += job(name, rng.uniform(0, 7200), outcomes, **{**fields, **common})
+    return entries
 
 
 def rules(diagnosis: Diagnosis) -> list[list[Rule]]:
     return [[finding.rule for finding in suspect.findings] for suspect in diagnosis.suspects]
 
 
-def found(entries: list[LogEntry]) -> list[Rule]:
+def triggered_rules(entries: list[LogEntry]) -> list[Rule]:
     """What is found in a log that has ordinary traffic beside it, of one suspect."""
     mixed = entries + traffic()
     random.Random(2).shuffle(mixed)
-    (one,) = rules(examine(mixed))
-    return one
+    (suspect_rules,) = rules(examine(mixed))
+    return suspect_rules
 
 
 ORDER = {"event": "order-X", "destination": HOOK, "max_attempts": 5}
@@ -62,7 +62,7 @@ ORDER = {"event": "order-X", "destination": HOOK, "max_attempts": 5}
 
 @pytest.mark.promise("doctor-finds-loops")
 @pytest.mark.parametrize(
-    ("name", "differ"),
+    ("name", "differing_part"),
     [
         ("order-X-{at}", "a time"),
         ("order-X-{at}000", "a time"),
@@ -71,24 +71,24 @@ ORDER = {"event": "order-X", "destination": HOOK, "max_attempts": 5}
         ("{at}", "a time"),
     ],
 )
-def test_one_event_under_several_ids(name: str, differ: str) -> None:
-    choose = random.Random(3)
+def test_one_event_under_several_ids(name: str, differing_part: str) -> None:
+    rng = random.Random(3)
     entries: list[LogEntry] = []
     for number in range(8):
         at = number * 600
-        made = name.format(at=START + at, random=UUID(int=choose.getrandbits(128)))
-        entries += job(made, at, "fffff", producer="cron", **ORDER)
-    assert found(entries) == [Rule.ATTEMPTS_RISE, Rule.SEVERAL_IDS]
+        job_id = name.format(at=START + at, random=UUID(int=rng.getrandbits(128)))
+        entries += job(job_id, at, "fffff", producer="cron", **ORDER)
+    assert triggered_rules(entries) == [Rule.ATTEMPTS_RISE, Rule.SEVERAL_IDS]
     (suspect,) = examine(entries + traffic()).suspects
     assert re.findall(r"\d+", suspect.findings[0].evidence) == ["40", "5"]
-    assert mentions(suspect.findings[1].evidence, "8 IDs", f"{differ}:")
+    assert mentions(suspect.findings[1].evidence, "8 IDs", f"{differing_part}:")
 
 
 @pytest.mark.promise("doctor-finds-loops")
 @pytest.mark.parametrize(
     "common", [{"payload": "same"}, {"destination": HOOK}, {}], ids=["payload", "destination", "ID"]
 )
-def test_the_same_without_an_event_in_the_log(common: dict[str, Any]) -> None:
+def test_several_ids_are_detected_without_an_event_field(common: dict[str, Any]) -> None:
     entries: list[LogEntry] = []
     for number in range(8):
         entries += job(f"order-42-{START + number * 600}", number * 600, "fff", **common)
@@ -97,25 +97,25 @@ def test_the_same_without_an_event_in_the_log(common: dict[str, Any]) -> None:
 
 
 @pytest.mark.promise("doctor-finds-loops")
-def test_a_count_that_falls_after_a_deploy() -> None:
+def test_attempt_count_reset_after_a_deploy_is_reported() -> None:
     old, new = ({"release": release, **ORDER} for release in ("1.4", "1.5"))
     entries = job("a", 0, "ffff", **old) + job("a", 600, "ffff", **new)[1:] + job("a", 1200, "ffd", **new)[1:]
-    assert found(entries) == [Rule.ATTEMPTS_RISE, Rule.COUNT_FELL]
+    assert triggered_rules(entries) == [Rule.ATTEMPTS_RISE, Rule.COUNT_FELL]
     (suspect,) = examine(entries).suspects
     evidence = suspect.findings[1].evidence
     assert re.findall(r"\d[\d.:-]*", evidence) == ["2", "4", "1", "2025-12-23", "12:10:01", "1.4", "1.5"]
 
 
 @pytest.mark.promise("doctor-finds-loops")
-def test_a_count_that_never_rises() -> None:
+def test_attempt_count_that_never_rises_is_reported() -> None:
     entries = [entry for hour in range(12) for entry in job("a", hour * 3600, "f", **ORDER)[hour > 0 :]]
-    assert found(entries) == [Rule.ATTEMPTS_RISE]
+    assert triggered_rules(entries) == [Rule.ATTEMPTS_RISE]
 
 
 @pytest.mark.promise("doctor-finds-loops")
 def test_two_producers_of_one_event() -> None:
     entries = job("a", 0, "d", producer="shop", **ORDER) + job("b", 30, "d", producer="nightly-sync", **ORDER)
-    assert found(entries) == [Rule.TWO_PRODUCERS]
+    assert triggered_rules(entries) == [Rule.TWO_PRODUCERS]
     (suspect,) = examine(entries).suspects
     assert suspect.findings[0].evidence == "2 producers enqueued it: shop, nightly-sync"
 
@@ -128,30 +128,34 @@ def test_two_schedulers_of_one_job() -> None:
             entries += job(
                 f"run-{minute}-{host}", minute * 60 + host, "d", destination="clean", producer=f"beat@{host}"
             )
-    assert found(entries) == [Rule.TWO_PRODUCERS]
+    assert triggered_rules(entries) == [Rule.TWO_PRODUCERS]
 
 
 @pytest.mark.promise("doctor-finds-loops")
-def test_retries_that_never_succeed_and_that_only_just_do() -> None:
-    gone = {"destination": "gone", "max_attempts": 4}
-    slow = {"destination": "slow", "max_attempts": 4}
-    never = [entry for number in range(6) for entry in job(f"g{number}", number, "ffff", event=f"g{number}", **gone)]
-    just = [entry for number in range(6) for entry in job(f"s{number}", number, "fffd", event=f"s{number}", **slow)]
-    assert found(never) == [Rule.NEVER_SUCCEEDS]
-    assert found(just) == [Rule.ONLY_JUST]
+def test_retries_that_never_succeed_or_succeed_on_the_last_attempt_are_reported() -> None:
+    dead_endpoint = {"destination": "gone", "max_attempts": 4}
+    slow_endpoint = {"destination": "slow", "max_attempts": 4}
+    never_succeeding = [
+        entry for number in range(6) for entry in job(f"g{number}", number, "ffff", event=f"g{number}", **dead_endpoint)
+    ]
+    barely_succeeding = [
+        entry for number in range(6) for entry in job(f"s{number}", number, "fffd", event=f"s{number}", **slow_endpoint)
+    ]
+    assert triggered_rules(never_succeeding) == [Rule.NEVER_SUCCEEDS]
+    assert triggered_rules(barely_succeeding) == [Rule.ONLY_JUST]
 
 
 @pytest.mark.promise("doctor-finds-loops")
 def test_replays_of_replays() -> None:
     entries = job("a", 0, "fff", **ORDER)
     entries += job("b", 3600, "fff", replay_of="a", **ORDER) + job("c", 7200, "fff", replay_of="b", **ORDER)
-    assert found(entries) == [Rule.REPLAY_OF_REPLAY]
+    assert triggered_rules(entries) == [Rule.REPLAY_OF_REPLAY]
 
 
 @pytest.mark.promise("doctor-finds-loops")
-def test_an_age_that_is_over_before_the_next_attempt() -> None:
+def test_expiry_before_the_next_retry_is_reported() -> None:
     times = {"retry_at": (START + 3600) * 1_000_000, "expires_at": (START + 1800) * 1_000_000}
-    assert found(job("a", 0, "f", **ORDER, **times)) == [Rule.AGE_TOO_SHORT]
+    assert triggered_rules(job("a", 0, "f", **ORDER, **times)) == [Rule.AGE_TOO_SHORT]
 
 
 @pytest.mark.promise("doctor-no-false-alarm")
@@ -173,7 +177,7 @@ def test_ordinary_traffic_is_not_suspected(seed: int, common: dict[str, Any]) ->
 
 
 @pytest.mark.promise("doctor-no-false-alarm")
-def test_neither_are_deploys_batches_schedules_and_single_replays() -> None:
+def test_deploys_batches_schedules_and_single_replays_are_not_suspected() -> None:
     entries = traffic()
     for number in range(40):
         order = {"event": f"deploy-{number}", "destination": HOOK, "max_attempts": 5}
@@ -187,7 +191,7 @@ def test_neither_are_deploys_batches_schedules_and_single_replays() -> None:
     assert rules(examine(entries)) == []
 
 
-ALIKE: dict[str, list[LogEntry]] = {
+LOOP_LOOKALIKES: dict[str, list[LogEntry]] = {
     "some runs of one job fail": [
         entry for n in range(40) for entry in job(f"i{n}", n * 60, "f" if n % 9 == 0 else "d", payload="product-7")
     ],
@@ -212,40 +216,40 @@ ALIKE: dict[str, list[LogEntry]] = {
 
 
 @pytest.mark.promise("doctor-no-false-alarm")
-@pytest.mark.parametrize("log", ALIKE)
-def test_what_only_looks_like_a_loop_is_not_suspected(log: str) -> None:
-    assert rules(examine(ALIKE[log])) == []
-    assert rules(examine(ALIKE[log] + traffic())) == []
+@pytest.mark.parametrize("log", LOOP_LOOKALIKES)
+def test_patterns_that_resemble_a_loop_are_not_suspected(log: str) -> None:
+    assert rules(examine(LOOP_LOOKALIKES[log])) == []
+    assert rules(examine(LOOP_LOOKALIKES[log] + traffic())) == []
 
 
 @pytest.mark.promise("doctor-no-false-alarm")
-def test_neither_are_repeated_lines_and_clocks_that_differ() -> None:
+def test_duplicate_lines_and_clock_skew_are_not_suspected() -> None:
     entries = job("a", 0, "ffffd", delay=3, **ORDER)
     late = [replace(entry, at=entry.at + 20_000_000) for entry in entries[3:5]]
     assert rules(examine(entries[:3] + late + entries[5:] * 3)) == []
 
 
 @pytest.mark.promise("doctor-shows-the-path")
-def test_the_timeline_says_what_opened_each_budget() -> None:
+def test_timeline_shows_why_each_retry_budget_started() -> None:
     entries = job("x-1", 0, "fff", error="Timeout", producer="cron", **ORDER)
     entries += job("x-1", 600, "ff", release="2", **ORDER)[1:]
     for number in range(2, 8):
         entries += job(f"x-{number}", number * 600, "fffff", producer="cron", **ORDER)
     (suspect,) = examine(entries).suspects
-    shown = [text for _, text in timeline(suspect.delivery)]
-    assert shown[:5] == [
+    lines = [text for _, text in timeline(suspect.delivery)]
+    assert lines[:5] == [
         "budget 1: x-1, enqueued by cron",
         "  attempt 1 failed: Timeout",
         "  attempt 2 failed: Timeout",
         "  attempt 3 failed: Timeout",
         "budget 2: same ID, attempt count reset",
     ]
-    assert any(mentions(line, "budget 3", "new ID", "failed", "x-2", "cron") for line in shown)
-    assert "... 4 more budgets with 20 attempts" in shown
-    assert "  ... 1 more attempts" not in shown
+    assert any(mentions(line, "budget 3", "new ID", "failed", "x-2", "cron") for line in lines)
+    assert "... 4 more budgets with 20 attempts" in lines
+    assert "  ... 1 more attempts" not in lines
 
 
-def test_nothing_and_too_much_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_empty_and_oversized_logs_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("redrive.doctor.diagnosis.MAX_ENTRIES", 3)
     for entries in ([], job("a", 0, "ff")):
         with pytest.raises(InvalidInput, match=r"1 to 3$"):

@@ -20,19 +20,19 @@ Write = Callable[[str, str, int, float, str], Iterator[Line]]
 """The lines of a job: its ID, its name, its argument, when, and how its attempts ended."""
 
 
-def bullmq(job: str, name: str, argument: int, at: float, ends: str) -> Iterator[Line]:
-    failed = ends[-1] == "f"
+def bullmq(job: str, name: str, argument: int, at: float, outcomes: str) -> Iterator[Line]:
+    failed = outcomes[-1] == "f"
     yield {
         "id": job, "name": name, "data": {"id": argument}, "opts": {"attempts": 5}, "timestamp": round(at * 1000),
-        "attemptsMade": len(ends), "stacktrace": ["Error"] * ends.count("f"), "returnvalue": None, "progress": 0,
-        "failedReason": "refused" if "f" in ends else None, "processedOn": round((at + 30 * len(ends)) * 1000),
-        **({"finishedOn": round((at + 30 * len(ends) + 1) * 1000)} if not failed or len(ends) == 5 else {}),
+        "attemptsMade": len(outcomes), "stacktrace": ["Error"] * outcomes.count("f"), "returnvalue": None, "progress": 0,
+        "failedReason": "refused" if "f" in outcomes else None, "processedOn": round((at + 30 * len(outcomes)) * 1000),
+        **({"finishedOn": round((at + 30 * len(outcomes) + 1) * 1000)} if not failed or len(outcomes) == 5 else {}),
     }  # fmt: skip
 
 
-def celery(job: str, name: str, argument: int, at: float, ends: str) -> Iterator[Line]:
+def celery(job: str, name: str, argument: int, at: float, outcomes: str) -> Iterator[Line]:
     task = {"uuid": job, "name": name, "args": f"({argument},)", "kwargs": "{}", "root_id": job, "parent_id": None}
-    for retries, end in enumerate(ends):
+    for retries, outcome in enumerate(outcomes):
         start = at + 1 + 30 * retries
         if retries:  # the worker sends it again, as its own child
             task |= {"parent_id": job}
@@ -40,7 +40,7 @@ def celery(job: str, name: str, argument: int, at: float, ends: str) -> Iterator
         yield {"type": "task-sent", "hostname": sender, "timestamp": start - 1, "retries": retries, **task}
         yield {"type": "task-received", "hostname": "celery@w1", "timestamp": start, "retries": retries, **task}
         yield {"type": "task-started", "hostname": "celery@w1", "timestamp": start + 0.1, "uuid": job}
-        last = "task-succeeded" if end == "d" else "task-failed" if retries == 4 else "task-retried"
+        last = "task-succeeded" if outcome == "d" else "task-failed" if retries == 4 else "task-retried"
         yield {
             "type": last,
             "hostname": "celery@w1",
@@ -50,18 +50,18 @@ def celery(job: str, name: str, argument: int, at: float, ends: str) -> Iterator
         }
 
 
-def sidekiq(job: str, name: str, argument: int, at: float, ends: str) -> Iterator[Line]:
-    if ends[-1] == "d":  # Sidekiq keeps what failed; what succeeded is in its log alone
+def sidekiq(job: str, name: str, argument: int, at: float, outcomes: str) -> Iterator[Line]:
+    if outcomes[-1] == "d":  # Sidekiq keeps what failed; what succeeded is in its log alone
         yield {"ts": "2025-12-23T12:00:00.000Z", "msg": "done", "lvl": "INFO", "ctx": {"class": name, "jid": job}}
         return
     yield {
         "class": name, "jid": job, "args": [argument], "retry": 4, "created_at": at, "enqueued_at": at,
-        "failed_at": at + 1, "retry_count": len(ends) - 1, "retried_at": at + 30 * len(ends), "error_class": "OSError",
+        "failed_at": at + 1, "retry_count": len(outcomes) - 1, "retried_at": at + 30 * len(outcomes), "error_class": "OSError",
     }  # fmt: skip
 
 
-def sqs(job: str, name: str, argument: int, at: float, ends: str) -> Iterator[Line]:
-    for received, _ in enumerate(ends, 1):
+def sqs(job: str, name: str, argument: int, at: float, outcomes: str) -> Iterator[Line]:
+    for received, _ in enumerate(outcomes, 1):
         stamps = {"SentTimestamp": str(round(at * 1000)), "ApproximateReceiveCount": str(received), "SenderId": "AIDA"}
         yield {
             "messageId": job, "body": json.dumps({"id": argument}), "attributes": stamps, "time": at + 30 * received,
@@ -72,28 +72,28 @@ def sqs(job: str, name: str, argument: int, at: float, ends: str) -> Iterator[Li
 WRITERS = {write.__name__: write for write in (bullmq, celery, sidekiq, sqs)}
 
 
-def ordinary(write: Write, seed: int) -> Iterator[Line]:
+def ordinary_log(write: Write, seed: int) -> Iterator[Line]:
     """Work of three kinds, with retries, an outage of one kind, a schedule, and repeats that somebody asked for."""
-    choose = random.Random(seed)
+    rng = random.Random(seed)
     for number in range(400):
-        name = choose.choice(["mail", "hook", "index"])
-        at = AT + choose.uniform(0, 7200)
-        down = name == "hook" and AT + 2000 < at < AT + 2200
-        ends = "fffd" if down else choose.choices(["d", "fd", "fffff"], [90, 8, 2])[0]
-        argument = choose.randrange(200) if name == "index" else number
-        yield from write(f"{choose.getrandbits(96):024x}", name, argument, at, ends)
+        name = rng.choice(["mail", "hook", "index"])
+        at = AT + rng.uniform(0, 7200)
+        is_outage = name == "hook" and AT + 2000 < at < AT + 2200
+        outcomes = "fffd" if is_outage else rng.choices(["d", "fd", "fffff"], [90, 8, 2])[0]
+        argument = rng.randrange(200) if name == "index" else number
+        yield from write(f"{rng.getrandbits(96):024x}", name, argument, at, outcomes)
     for number in range(60):
-        yield from write(f"{choose.getrandbits(96):024x}", "clean", 0, AT + 120 * number, "d")
+        yield from write(f"{rng.getrandbits(96):024x}", "clean", 0, AT + 120 * number, "d")
 
 
-def looping(write: Write) -> Iterator[Line]:
+def looping_log(write: Write) -> Iterator[Line]:
     """Whatever fails is enqueued anew under another ID."""
-    choose = random.Random(7)
+    rng = random.Random(7)
     for number in range(10):
-        yield from write(f"{choose.getrandbits(96):024x}", "hook", 4242, AT + 600 * number, "fffff")
+        yield from write(f"{rng.getrandbits(96):024x}", "hook", 4242, AT + 600 * number, "fffff")
 
 
-def saved(lines: Iterator[Line]) -> bytes:
+def to_jsonl(lines: Iterator[Line]) -> bytes:
     return "".join(json.dumps(line) + "\n" for line in lines).encode()
 
 
@@ -102,16 +102,16 @@ def saved(lines: Iterator[Line]) -> bytes:
 @pytest.mark.parametrize("queue", sorted(WRITERS))
 @pytest.mark.full_except("bullmq-1")
 def test_nothing_is_suspected_in_ordinary_work(queue: str, seed: int) -> None:
-    suspects = examine(LogReader().entries(saved(ordinary(WRITERS[queue], seed)))).suspects
+    suspects = examine(LogReader().entries(to_jsonl(ordinary_log(WRITERS[queue], seed)))).suspects
     assert [suspect.findings for suspect in suspects] == []
 
 
 @pytest.mark.promise("doctor-finds-loops", "doctor-knows-queues")
 @pytest.mark.parametrize("queue", sorted(WRITERS))
 @pytest.mark.full_except("sidekiq")
-def test_a_job_that_is_enqueued_anew_whenever_it_fails_is_found(queue: str) -> None:
+def test_job_reenqueued_on_every_failure_is_detected(queue: str) -> None:
     write = WRITERS[queue]
-    data = saved(ordinary(write, 1)) + saved(looping(write))
+    data = to_jsonl(ordinary_log(write, 1)) + to_jsonl(looping_log(write))
     (suspect,) = examine(LogReader().entries(data)).suspects
     assert [finding.rule for finding in suspect.findings] == [Rule.ATTEMPTS_RISE, Rule.SEVERAL_IDS]
     assert suspect.attempts == 50
@@ -121,7 +121,7 @@ def test_a_job_that_is_enqueued_anew_whenever_it_fails_is_found(queue: str) -> N
 def test_a_visibility_timeout_that_is_shorter_than_the_task() -> None:
     task = {"uuid": "a", "name": "shop.export", "args": "(1,)", "retries": 0, "type": "task-received"}
     lines = [task | {"timestamp": AT + 3600 * hour} for hour in range(8)]
-    (suspect,) = examine(LogReader().entries(saved(iter(lines)))).suspects
+    (suspect,) = examine(LogReader().entries(to_jsonl(iter(lines)))).suspects
     assert re.findall(r"\d+", suspect.findings[0].evidence) == ["8", "1"]
 
 
@@ -139,12 +139,12 @@ def test_a_task_that_enqueues_itself_when_it_fails() -> None:
         lines.append(
             {"type": "task-failed", "uuid": f"t{number}", "exception": "OSError()", "timestamp": AT + 60 * number + 9}
         )
-    (suspect,) = examine(LogReader().entries(saved(iter(lines)))).suspects
+    (suspect,) = examine(LogReader().entries(to_jsonl(iter(lines)))).suspects
     assert [finding.rule for finding in suspect.findings] == [Rule.REPLAY_OF_REPLAY]
 
 
 @pytest.mark.promise("doctor-no-false-alarm", "doctor-knows-queues")
-def test_what_bullmq_retries_by_itself_is_no_replay() -> None:
+def test_automatic_bullmq_retries_are_not_replays() -> None:
     events = [
         ("added", ""),
         *[("active", "waiting"), ("waiting", "failed")] * 3,
@@ -155,11 +155,11 @@ def test_what_bullmq_retries_by_itself_is_no_replay() -> None:
         {"id": f"{round(AT + n) * 1000}-0", "event": event, "jobId": "7", "prev": before}
         for n, (event, before) in enumerate(events)
     ]
-    assert examine(LogReader().entries(saved(iter(lines)))).suspects == ()
+    assert examine(LogReader().entries(to_jsonl(iter(lines)))).suspects == ()
 
 
 @pytest.mark.promise("doctor-finds-loops", "doctor-knows-queues")
-def test_a_job_of_bullmq_that_is_retried_by_hand_again_and_again() -> None:
+def test_repeated_manual_bullmq_retries_are_reported() -> None:
     events = ["added", *["active", "failed", "waiting"] * 4]
     lines = [
         {
@@ -170,5 +170,5 @@ def test_a_job_of_bullmq_that_is_retried_by_hand_again_and_again() -> None:
         }
         for n, event in enumerate(events)
     ]
-    (suspect,) = examine(LogReader().entries(saved(iter(lines)))).suspects
+    (suspect,) = examine(LogReader().entries(to_jsonl(iter(lines)))).suspects
     assert suspect.findings[0].rule is Rule.REPLAY_OF_REPLAY

@@ -191,14 +191,14 @@ def frozen() -> dict[str, dict[str, Any]]:
 
 
 def _append_missing_vectors() -> None:
-    have = frozen() if VECTORS.exists() else {}
+    vectors = frozen() if VECTORS.exists() else {}
     for name in CASES:
-        if have.setdefault(name, reference_vector(name)) != reference_vector(name):
+        if vectors.setdefault(name, reference_vector(name)) != reference_vector(name):
             raise SystemExit(f"refusing to change the frozen vector {name!r}")
     document = {
         "encoding": 1,
         "about": "Frozen: append, never change. See redrive/domain/identity.py for the encoding.",
-        "vectors": list(have.values()),
+        "vectors": list(vectors.values()),
     }
     VECTORS.write_text(json.dumps(document, indent=1, ensure_ascii=True) + "\n", encoding="ascii")
 

@@ -14,8 +14,8 @@ from redrive.domain.policy import Jitter, OnUnknown, Policy
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 
 NOW = 1_800_000_000 * SECOND
-FAR = NOW + 30 * DAY
-PATIENT = Policy(max_attempts=6, base=4 * SECOND, jitter=Jitter.NONE)
+FAR_DEADLINE = NOW + 30 * DAY
+SIX_ATTEMPT_POLICY = Policy(max_attempts=6, base=4 * SECOND, jitter=Jitter.NONE)
 RETRYABLE = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_5XX, status=503)
 PERMANENT = Outcome(OutcomeKind.PERMANENT, Category.HTTP_4XX, status=400)
 UNKNOWN = Outcome(OutcomeKind.UNKNOWN, Category.TIMEOUT_SENT)
@@ -23,8 +23,8 @@ OWN_FAULT = Outcome(OutcomeKind.DEFERRED, Category.OWN_FAULT)
 DISABLED = Outcome(OutcomeKind.DEFERRED, Category.DESTINATION_DISABLED)
 
 
-def leased(attempt: int = 1, max_attempts: int = 6, deadline_at: int = FAR, **more: Any) -> DeliverySnapshot:
-    return DeliverySnapshot(Disposition.LEASED, attempt, max_attempts, deadline_at, **more)
+def leased(attempt: int = 1, max_attempts: int = 6, deadline_at: int = FAR_DEADLINE, **fields: Any) -> DeliverySnapshot:
+    return DeliverySnapshot(Disposition.LEASED, attempt, max_attempts, deadline_at, **fields)
 
 
 # ---- any input --------------------------------------------------------------------------------
@@ -36,9 +36,9 @@ DELAYS = st.none() | st.integers(0, 3 * DAY) | EXTREME
 UNIT = st.floats(0, 1) | st.floats(allow_nan=True, allow_infinity=True)
 
 
-def times(least: int, most: int) -> st.SearchStrategy[timedelta]:
+def times(min_us: int, max_us: int) -> st.SearchStrategy[timedelta]:
     """Microseconds; as plain numbers some of them would read as seconds."""
-    return st.integers(least, most).map(lambda us: timedelta(microseconds=us))
+    return st.integers(min_us, max_us).map(lambda us: timedelta(microseconds=us))
 
 
 POLICIES = st.builds(

@@ -43,16 +43,16 @@ RULES = BreakerRules()
 HALF_OPEN = BreakerState(Breaker.HALF_OPEN, NOW - SECOND, 1)
 
 
-def said(kind: OutcomeKind, *categories: Category) -> list[Outcome]:
+def outcomes_of(kind: OutcomeKind, *categories: Category) -> list[Outcome]:
     return [Outcome(kind, category) for category in categories]
 
 
-WORKS = [
+HEALTHY = [
     DELIVERED,
     NO_OP,
     CONFIRMED,
-    *said(OutcomeKind.DELIVERED, Category.RECEIVER_DUPLICATE),
-    *said(
+    *outcomes_of(OutcomeKind.DELIVERED, Category.RECEIVER_DUPLICATE),
+    *outcomes_of(
         OutcomeKind.PERMANENT,
         Category.HTTP_4XX,
         Category.HTTP_3XX,
@@ -62,8 +62,8 @@ WORKS = [
         Category.HANDLER_ERROR,
     ),
 ]
-DOES_NOT = [
-    *said(
+UNHEALTHY = [
+    *outcomes_of(
         OutcomeKind.RETRYABLE,
         Category.DNS,
         Category.CONNECT,
@@ -76,7 +76,7 @@ DOES_NOT = [
         Category.HANDLER_ERROR,
         Category.HANDLER_TIMEOUT,
     ),
-    *said(
+    *outcomes_of(
         OutcomeKind.UNKNOWN,
         Category.TIMEOUT_SENT,
         Category.CONNECTION_LOST,
@@ -84,17 +84,19 @@ DOES_NOT = [
         Category.HTTP_GATEWAY,
     ),
     # An unacceptable certificate ends its delivery, and is no answer.
-    *said(OutcomeKind.PERMANENT, Category.TLS, Category.CREDENTIAL_REFUSED),
+    *outcomes_of(OutcomeKind.PERMANENT, Category.TLS, Category.CREDENTIAL_REFUSED),
 ]
-SAYS_NOTHING = [
+NEUTRAL = [
     INTERRUPTED,
     OWN_FAULT,
     THROTTLED,
     WORKER_LOST,
     CONFIRM_FAILED,
-    *said(OutcomeKind.DEFERRED, Category.DESTINATION_DISABLED, Category.UNDECODABLE),
-    *said(OutcomeKind.RETRYABLE, Category.HTTP_429, Category.RETRY_REQUESTED, Category.OWN_FAULT, Category.THROTTLED),
-    *said(
+    *outcomes_of(OutcomeKind.DEFERRED, Category.DESTINATION_DISABLED, Category.UNDECODABLE),
+    *outcomes_of(
+        OutcomeKind.RETRYABLE, Category.HTTP_429, Category.RETRY_REQUESTED, Category.OWN_FAULT, Category.THROTTLED
+    ),
+    *outcomes_of(
         OutcomeKind.PERMANENT,
         Category.FORBIDDEN_ADDRESS,
         Category.PAYLOAD_INVALID,
@@ -107,14 +109,18 @@ SAYS_NOTHING = [
 
 @pytest.mark.promise("breaker-counts-answers")
 @pytest.mark.parametrize(
-    ("outcome", "says"),
-    [(one, says) for says, some in ((True, WORKS), (False, DOES_NOT), (None, SAYS_NOTHING)) for one in some],
+    ("outcome", "is_healthy"),
+    [
+        (case, is_healthy)
+        for is_healthy, cases in ((True, HEALTHY), (False, UNHEALTHY), (None, NEUTRAL))
+        for case in cases
+    ],
 )
-def test_what_an_outcome_says_of_its_destinations_health(outcome: Outcome, says: bool | None) -> None:
-    assert speaks(outcome) is says
+def test_outcome_is_classified_as_healthy_unhealthy_or_neutral(outcome: Outcome, is_healthy: bool | None) -> None:
+    assert speaks(outcome) is is_healthy
 
 
-def opened(window: BreakerWindow, rules: BreakerRules = RULES) -> BreakerTransition | None:
+def judge_closed_breaker(window: BreakerWindow, rules: BreakerRules = RULES) -> BreakerTransition | None:
     return judge_breaker(rules, NOW, BreakerState(), window, LatestAttempts())
 
 
@@ -131,8 +137,8 @@ def opened(window: BreakerWindow, rules: BreakerRules = RULES) -> BreakerTransit
         (1000, 60, False),
     ],
 )
-def test_it_opens_at_a_share_of_failures_over_a_volume(succeeded: int, failed: int, opens: bool) -> None:
-    move = opened(BreakerWindow(succeeded, failed))
+def test_breaker_opens_at_the_failure_ratio_and_minimum_volume(succeeded: int, failed: int, opens: bool) -> None:
+    move = judge_closed_breaker(BreakerWindow(succeeded, failed))
     assert (move is not None) is opens
     if move is not None:
         assert move[:4] == (Breaker.OPEN, NOW + 30 * SECOND, 1, "opened")
@@ -140,25 +146,27 @@ def test_it_opens_at_a_share_of_failures_over_a_volume(succeeded: int, failed: i
 
 
 @pytest.mark.promise("breaker-opens-at-its-share")
-def test_it_opens_once_everybody_has_had_the_time_to_report() -> None:
-    assert opened(BreakerWindow(0, 500, NOW - HEARD_US + 1)) is None
-    assert opened(BreakerWindow(0, 500, NOW - HEARD_US)) is not None
+def test_breaker_opens_only_after_all_workers_had_time_to_report() -> None:
+    assert judge_closed_breaker(BreakerWindow(0, 500, NOW - HEARD_US + 1)) is None
+    assert judge_closed_breaker(BreakerWindow(0, 500, NOW - HEARD_US)) is not None
     assert HEARD_US >= 1.5 * INTERVAL_S * SECOND, "the longest time between two reports"
 
 
 @pytest.mark.promise("breaker-opens-at-its-share")
 @given(st.integers(0, 2000), st.integers(0, 2000), st.sampled_from((0.1, 0.5, 0.8, 1.0)), st.integers(1, 500))
 @pytest.mark.full
-def test_one_more_failure_never_keeps_it_closed(succeeded: int, failed: int, share: float, volume: int) -> None:
+def test_additional_failure_never_keeps_the_breaker_closed(
+    succeeded: int, failed: int, share: float, volume: int
+) -> None:
     rules = BreakerRules(share=share, volume=volume)
-    if opened(BreakerWindow(succeeded, failed), rules) is not None:
-        assert opened(BreakerWindow(succeeded, failed + 1), rules) is not None
+    if judge_closed_breaker(BreakerWindow(succeeded, failed), rules) is not None:
+        assert judge_closed_breaker(BreakerWindow(succeeded, failed + 1), rules) is not None
         assert failed >= share * (succeeded + failed)
         assert succeeded + failed >= volume
 
 
 @pytest.mark.promise("breaker-opens-at-its-share")
-def test_it_stays_open_twice_as_long_each_time_in_a_row_up_to_a_bound() -> None:
+def test_open_duration_doubles_up_to_a_maximum() -> None:
     assert [RULES.open_for(n) // SECOND for n in range(1, 8)] == [30, 60, 120, 240, 480, 600, 600]
     assert RULES.open_for(10**9) == 600 * SECOND
     assert BreakerRules(open_us=SECOND, open_most_us=SECOND).open_for(7) == SECOND
@@ -166,15 +174,18 @@ def test_it_stays_open_twice_as_long_each_time_in_a_row_up_to_a_bound() -> None:
 
 @pytest.mark.promise("breaker-old-news")
 @pytest.mark.parametrize(
-    "seen", [LatestAttempts(), LatestAttempts(NOW, None), LatestAttempts(None, NOW), LatestAttempts(NOW, NOW)]
+    "observed", [LatestAttempts(), LatestAttempts(NOW, None), LatestAttempts(None, NOW), LatestAttempts(NOW, NOW)]
 )
-def test_while_it_is_open_what_ends_changes_nothing(seen: LatestAttempts) -> None:
-    assert judge_breaker(RULES, NOW, BreakerState(Breaker.OPEN, NOW - SECOND, 1), BreakerWindow(500, 500), seen) is None
+def test_open_breaker_ignores_outcomes(observed: LatestAttempts) -> None:
+    assert (
+        judge_breaker(RULES, NOW, BreakerState(Breaker.OPEN, NOW - SECOND, 1), BreakerWindow(500, 500), observed)
+        is None
+    )
 
 
 @pytest.mark.promise("breaker-old-news")
 @pytest.mark.parametrize(
-    ("seen", "breaker", "what"),
+    ("observed", "breaker", "transition"),
     [
         (LatestAttempts(), None, ""),
         # It had started before the destination was tried: that is old news.
@@ -186,38 +197,42 @@ def test_while_it_is_open_what_ends_changes_nothing(seen: LatestAttempts) -> Non
         (LatestAttempts(HALF_OPEN.since - 1, HALF_OPEN.since + 1), Breaker.OPEN, "reopened"),
     ],
 )
-def test_half_open_only_what_started_since_counts(seen: LatestAttempts, breaker: Breaker | None, what: str) -> None:
-    move = judge_breaker(RULES, NOW, HALF_OPEN, BreakerWindow(0, 10_000), seen)
+def test_half_open_breaker_counts_only_attempts_started_since(
+    observed: LatestAttempts, breaker: Breaker | None, transition: str
+) -> None:
+    move = judge_breaker(RULES, NOW, HALF_OPEN, BreakerWindow(0, 10_000), observed)
     if breaker is None:
         assert move is None
         return
     assert move is not None
-    assert (move.breaker, move.what) == (breaker, what)
+    assert (move.breaker, move.what) == (breaker, transition)
 
 
-def test_each_failed_try_is_counted_and_a_success_forgets_them() -> None:
-    standing, waits = BreakerState(), []
-    move = judge_breaker(RULES, NOW, standing, BreakerWindow(0, 50), LatestAttempts())
+def test_failed_trials_lengthen_the_wait_and_a_success_resets_it() -> None:
+    state, waits = BreakerState(), []
+    move = judge_breaker(RULES, NOW, state, BreakerWindow(0, 50), LatestAttempts())
     for _ in range(7):
         assert move is not None
         waits.append((move.until - NOW) // SECOND)
-        standing = BreakerState(Breaker.HALF_OPEN, NOW, move.opens)
-        move = judge_breaker(RULES, NOW, standing, BreakerWindow(0, 1), LatestAttempts(None, NOW))
+        state = BreakerState(Breaker.HALF_OPEN, NOW, move.opens)
+        move = judge_breaker(RULES, NOW, state, BreakerWindow(0, 1), LatestAttempts(None, NOW))
     assert waits == [30, 60, 120, 240, 480, 600, 600]
     assert move is not None
     assert mentions(move.why, "trial", "failed", "7")
-    move = judge_breaker(RULES, NOW, standing, BreakerWindow(1, 0), LatestAttempts(NOW, None))
+    move = judge_breaker(RULES, NOW, state, BreakerWindow(1, 0), LatestAttempts(NOW, None))
     assert move is not None
     assert move == BreakerTransition(Breaker.CLOSED, 0, 0, "closed", move.why)
     assert mentions(move.why, "trial", "succeeded")
 
 
 @pytest.mark.promise("breakers-switched-off")
-@pytest.mark.parametrize("standing", [BreakerState(Breaker.OPEN, NOW, 3), HALF_OPEN])
-def test_switched_off_it_closes_and_never_opens(standing: BreakerState) -> None:
-    off = replace(RULES, enabled=False)
-    assert judge_breaker(off, NOW, BreakerState(), BreakerWindow(0, 10_000), LatestAttempts(None, NOW)) is None
-    move = judge_breaker(off, NOW, standing, BreakerWindow(0, 10_000), LatestAttempts(None, NOW))
+@pytest.mark.parametrize("state", [BreakerState(Breaker.OPEN, NOW, 3), HALF_OPEN])
+def test_disabled_breaker_closes_and_never_opens(state: BreakerState) -> None:
+    disabled_rules = replace(RULES, enabled=False)
+    assert (
+        judge_breaker(disabled_rules, NOW, BreakerState(), BreakerWindow(0, 10_000), LatestAttempts(None, NOW)) is None
+    )
+    move = judge_breaker(disabled_rules, NOW, state, BreakerWindow(0, 10_000), LatestAttempts(None, NOW))
     assert move is not None
     assert (move.breaker, move.opens, move.why) == (Breaker.CLOSED, 0, "circuit breakers are disabled")
 
@@ -245,5 +260,5 @@ def test_rules_have_bounds(values: dict[str, Any], param: str) -> None:
     assert caught.value.param == param
 
 
-def test_a_destination_may_be_left_enabled_for_good() -> None:
+def test_automatic_disabling_can_be_turned_off() -> None:
     assert BreakerRules(disable_us=None).disable_us is None

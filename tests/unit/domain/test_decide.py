@@ -13,14 +13,14 @@ from tests.unit.domain.rows import (
     DISABLED,
     ENGINE_ONLY,
     EXTREME,
-    FAR,
+    FAR_DEADLINE,
     NOW,
     OUTCOMES,
     OWN_FAULT,
-    PATIENT,
     PERMANENT,
     POLICIES,
     RETRYABLE,
+    SIX_ATTEMPT_POLICY,
     STANDINGS,
     SUCCESS,
     UNIT,
@@ -40,8 +40,8 @@ from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.worker.outcomes import outcome_of
 
 
-def judge(standing: DeliverySnapshot, outcome: Outcome, on_unknown: OnUnknown = OnUnknown.RETRY) -> Decision:
-    return decide(standing, outcome, replace(PATIENT, on_unknown=on_unknown), NOW, 0.5)
+def judge(state: DeliverySnapshot, outcome: Outcome, on_unknown: OnUnknown = OnUnknown.RETRY) -> Decision:
+    return decide(state, outcome, replace(SIX_ATTEMPT_POLICY, on_unknown=on_unknown), NOW, 0.5)
 
 
 @pytest.mark.promise(
@@ -53,7 +53,7 @@ def judge(standing: DeliverySnapshot, outcome: Outcome, on_unknown: OnUnknown = 
 )
 @settings(deadline=None, max_examples=600)
 @given(STANDINGS, OUTCOMES, POLICIES, CLOCKS, UNIT, EXTREME | st.integers(0, HOUR))
-def test_promises_over_every_input(
+def test_invariants_hold_for_every_input(
     standing: DeliverySnapshot, outcome: Outcome, policy: Policy, now: int, u: float, min_delay: int
 ) -> None:
     decision = decide(standing, outcome, policy, now, u, min_delay)
@@ -62,8 +62,8 @@ def test_promises_over_every_input(
     assert type(decision.delay_us) is int
     assert decision.delay_us >= 0, "never before now"
     assert decision.category is outcome.category
-    told_to_wait = standing.disposition is Disposition.LEASED and blocks(outcome) and not outcome.block_destination
-    flags = outcome.flags | (Flag.TOLD_TO_WAIT if told_to_wait else Flag.NONE)
+    is_throttled = standing.disposition is Disposition.LEASED and blocks(outcome) and not outcome.block_destination
+    flags = outcome.flags | (Flag.TOLD_TO_WAIT if is_throttled else Flag.NONE)
     assert decision.flags & ~Flag.LATE == (Flag.NONE if entry is EntryKind.DEFERRAL else flags)
     assert (cause is not None) == (disposition is Disposition.DEAD and entry is not EntryKind.EVIDENCE)
     assert disposition is not Disposition.CANCELLED or standing.disposition is Disposition.CANCELLED
@@ -99,25 +99,25 @@ def test_promises_over_every_input(
         assert cause is DeadLetterCause.AMBIGUOUS
     assert decision.ambiguous is (may_have_acted(outcome.kind, outcome.category) or standing.ambiguous)
 
-    twentieth = (
+    is_twentieth_fault = (
         outcome.kind is OutcomeKind.DEFERRED
         and outcome.category is Category.OWN_FAULT
         and standing.own_faults + 1 >= OWN_FAULTS_PER_ATTEMPT
     )
-    if outcome.kind in ENGINE_ONLY and not twentieth:
+    if outcome.kind in ENGINE_ONLY and not is_twentieth_fault:
         assert (entry, decision.attempt) == (EntryKind.DEFERRAL, standing.attempt - 1), "not charged"
         assert decision.delay_us >= max(MIN_DEFERRAL, min_delay)
         assert cause in (None, DeadLetterCause.AGE_EXHAUSTED)
         parked = disposition is Disposition.WAITING and outcome.category is Category.DESTINATION_DISABLED
         assert decision.hold is (HoldReason.DESTINATION_DISABLED if parked else HoldReason.NONE)
     else:
-        assert (entry, decision.attempt) == (EntryKind.ATTEMPT, standing.attempt - told_to_wait), "charged"
+        assert (entry, decision.attempt) == (EntryKind.ATTEMPT, standing.attempt - is_throttled), "charged"
         assert decision.hold is HoldReason.NONE
         if disposition is Disposition.WAITING or cause is DeadLetterCause.AGE_EXHAUSTED:
-            assert standing.attempt < standing.max_attempts or told_to_wait, "never beyond the attempt budget"
-            asked = outcome.retry_after_us
-            assert decision.delay_us == policy.delay(standing.attempt, u, asked)
-            assert decision.delay_us >= min(max(asked or 0, 0), policy.retry_after_cap)
+            assert standing.attempt < standing.max_attempts or is_throttled, "never beyond the attempt budget"
+            retry_after_us = outcome.retry_after_us
+            assert decision.delay_us == policy.delay(standing.attempt, u, retry_after_us)
+            assert decision.delay_us >= min(max(retry_after_us or 0, 0), policy.retry_after_cap)
         if cause in (DeadLetterCause.ATTEMPTS_EXHAUSTED, DeadLetterCause.WORKER_LOST):
             assert standing.attempt >= standing.max_attempts
 
@@ -133,29 +133,33 @@ def test_promises_over_every_input(
         outcome_of(Postponed("1m", alone=True)),
     ],
 )
-def test_being_told_to_wait_ends_no_budget_but_the_age(outcome: Outcome) -> None:
-    waits = judge(leased(6, 6, FAR), outcome)
-    assert (waits.disposition, waits.entry, waits.flags) == (Disposition.WAITING, EntryKind.ATTEMPT, Flag.TOLD_TO_WAIT)
-    assert waits.attempt == 5, "the next one has the same number"
+def test_throttling_uses_no_attempt_but_is_limited_by_max_age(outcome: Outcome) -> None:
+    decision = judge(leased(6, 6, FAR_DEADLINE), outcome)
+    assert (decision.disposition, decision.entry, decision.flags) == (
+        Disposition.WAITING,
+        EntryKind.ATTEMPT,
+        Flag.TOLD_TO_WAIT,
+    )
+    assert decision.attempt == 5, "the next one has the same number"
     assert judge(leased(1, 6, NOW + SECOND), outcome).cause is DeadLetterCause.AGE_EXHAUSTED
     raised = Outcome(OutcomeKind.RETRYABLE, Category.RETRY_REQUESTED, retry_after_us=MINUTE, block_destination=True)
-    assert judge(leased(6, 6, FAR), raised).cause is DeadLetterCause.ATTEMPTS_EXHAUSTED, (
+    assert judge(leased(6, 6, FAR_DEADLINE), raised).cause is DeadLetterCause.ATTEMPTS_EXHAUSTED, (
         "a handler has made its attempt"
     )
 
 
 @pytest.mark.promise("decide-total")
-def test_every_combination_of_words_is_decided() -> None:
+def test_every_combination_of_enum_values_is_decided() -> None:
     """Exhaustive over the closed words; numbers at their turning points."""
     decided = 0
     for disposition in Disposition:
         for attempt in (1, 5, 6):
             for on_unknown in OnUnknown:
-                policy = replace(PATIENT, on_unknown=on_unknown)
-                standing = DeliverySnapshot(disposition, attempt, 6, FAR, own_faults=OWN_FAULTS_PER_ATTEMPT - 1)
+                policy = replace(SIX_ATTEMPT_POLICY, on_unknown=on_unknown)
+                state = DeliverySnapshot(disposition, attempt, 6, FAR_DEADLINE, own_faults=OWN_FAULTS_PER_ATTEMPT - 1)
                 for kind in OutcomeKind:
                     for category in Category:
-                        decision = decide(standing, Outcome(kind, category), policy, NOW, 0.5)
+                        decision = decide(state, Outcome(kind, category), policy, NOW, 0.5)
                         assert (decision.disposition is Disposition.DEAD) >= (decision.cause is not None)
                         decided += 1
     assert decided == len(Disposition) * 3 * len(OnUnknown) * len(OutcomeKind) * len(Category)
@@ -166,14 +170,14 @@ def test_every_combination_of_words_is_decided() -> None:
 @given(st.integers(0, 2**32), st.integers(1, 12), st.integers(0, 2 * HOUR), POLICIES)
 def test_a_whole_generation_stays_inside_both_budgets(seed: int, most: int, age: int, policy: Policy) -> None:
     """Claim, fail in any way, decide, wait: both budgets hold."""
-    source = random.Random(seed)
+    rng = random.Random(seed)
     failures = [RETRYABLE, UNKNOWN, OWN_FAULT, DISABLED, outcomes.INTERRUPTED, outcomes.WORKER_LOST]
     now, deadline, used, deferrals, starts, ambiguous = NOW, NOW + age, 0, 0, 0, False
     for _ in range(60 * most):
         used += 1
-        standing = leased(used, most, deadline, own_faults=deferrals, ambiguous=ambiguous)
-        outcome = source.choice(failures)
-        decision = decide(standing, outcome, policy, now, source.random())
+        state = leased(used, most, deadline, own_faults=deferrals, ambiguous=ambiguous)
+        outcome = rng.choice(failures)
+        decision = decide(state, outcome, policy, now, rng.random())
         used = decision.attempt
         if decision.entry is EntryKind.DEFERRAL:
             deferrals += outcome is OWN_FAULT
@@ -203,7 +207,7 @@ def test_attempt_five_of_six_may_schedule_six_and_six_dead_letters() -> None:
 
 
 @pytest.mark.promise("decide-within-budget")
-def test_the_rows_budget_counts_and_not_the_policys() -> None:
+def test_stored_attempt_limit_overrides_the_policy() -> None:
     assert judge(leased(attempt=6, max_attempts=7), RETRYABLE).disposition is Disposition.WAITING
     assert judge(leased(attempt=1, max_attempts=1), RETRYABLE).disposition is Disposition.DEAD
     assert judge(leased(attempt=9, max_attempts=6), RETRYABLE).disposition is Disposition.DEAD
@@ -212,18 +216,21 @@ def test_the_rows_budget_counts_and_not_the_policys() -> None:
 @pytest.mark.promise("policy-age-bound")
 def test_five_attempts_within_six_hours() -> None:
     policy = Policy(max_attempts=5, max_age=6 * HOUR, base=30 * SECOND, cap=30 * MINUTE, jitter=Jitter.NONE)
-    for took, ends in ((0, DeadLetterCause.ATTEMPTS_EXHAUSTED), (2 * HOUR, DeadLetterCause.AGE_EXHAUSTED)):
+    for duration_us, expected_cause in (
+        (0, DeadLetterCause.ATTEMPTS_EXHAUSTED),
+        (2 * HOUR, DeadLetterCause.AGE_EXHAUSTED),
+    ):
         now, attempt = NOW, 0
         while True:
             attempt += 1
-            now += took
+            now += duration_us
             decision = decide(leased(attempt, 5, NOW + policy.max_age), RETRYABLE, policy, now, 0.5)
             if decision.disposition is Disposition.DEAD:
                 break
             assert decision.delay_us == 30 * SECOND * 2 ** (attempt - 1)
             now += decision.delay_us
-        assert decision.cause is ends
-        assert attempt == (5 if ends is DeadLetterCause.ATTEMPTS_EXHAUSTED else 3)
+        assert decision.cause is expected_cause
+        assert attempt == (5 if expected_cause is DeadLetterCause.ATTEMPTS_EXHAUSTED else 3)
 
 
 @pytest.mark.promise("exhausted-dead-letter", "permanent-dead-letter", "decide-permanent-never-schedules")
@@ -250,7 +257,7 @@ def test_five_attempts_within_six_hours() -> None:
         (PERMANENT, 6, True, OnUnknown.HOLD, DeadLetterCause.PERMANENT),
     ],
 )
-def test_why_a_generation_ends(
+def test_dead_letter_cause_follows_from_the_outcome(
     outcome: Outcome, attempt: int, ambiguous: bool, on_unknown: OnUnknown, cause: DeadLetterCause | None
 ) -> None:
     decision = judge(leased(attempt, ambiguous=ambiguous), outcome, on_unknown)
@@ -260,13 +267,13 @@ def test_why_a_generation_ends(
     assert decision.entry is EntryKind.ATTEMPT
 
 
-def test_o07_failures_before_a_byte_left_are_retried() -> None:
+def test_o07_failures_before_sending_are_retried() -> None:
     for category in (Category.DNS, Category.CONNECT, Category.TLS, Category.PROXY, Category.TIMEOUT_UNSENT):
         decision = judge(leased(), Outcome(OutcomeKind.RETRYABLE, category))
         assert (decision.disposition, decision.ambiguous) == (Disposition.WAITING, False)
 
 
-def test_a_success_clears_what_was_ambiguous() -> None:
+def test_success_clears_the_ambiguous_flag() -> None:
     for outcome in (outcomes.DELIVERED, outcomes.NO_OP):
         decision = judge(leased(attempt=6, ambiguous=True, deadline_at=NOW - 1), outcome)
         assert decision == Decision(SUCCESS[outcome.kind], EntryKind.ATTEMPT, outcome.category, 6)
@@ -276,25 +283,27 @@ def test_a_success_clears_what_was_ambiguous() -> None:
 
 
 @pytest.mark.promise("decide-within-budget")
-@pytest.mark.parametrize(("room", "waits"), [(4 * SECOND + 1, True), (4 * SECOND, False), (0, False), (-DAY, False)])
-def test_a_retry_lands_strictly_before_the_deadline(room: int, waits: bool) -> None:
-    decision = judge(leased(deadline_at=NOW + room), RETRYABLE)
+@pytest.mark.parametrize(
+    ("margin_us", "waits"), [(4 * SECOND + 1, True), (4 * SECOND, False), (0, False), (-DAY, False)]
+)
+def test_a_retry_lands_strictly_before_the_deadline(margin_us: int, waits: bool) -> None:
+    decision = judge(leased(deadline_at=NOW + margin_us), RETRYABLE)
     assert decision.disposition is (Disposition.WAITING if waits else Disposition.DEAD)
     assert decision.cause is (None if waits else DeadLetterCause.AGE_EXHAUSTED)
 
 
-@pytest.mark.parametrize("asked", [31 * DAY, 9_999_999_999 * SECOND, 10**20 * SECOND])
-def test_o05_a_retry_after_past_the_deadline_ends_as_age_exhausted(asked: int) -> None:
-    asking = replace(RETRYABLE, retry_after_us=asked)
-    policy = replace(PATIENT, retry_after_cap=100 * DAY)
-    decision = decide(leased(), asking, policy, NOW, 0.5)
+@pytest.mark.parametrize("retry_after_us", [31 * DAY, 9_999_999_999 * SECOND, 10**20 * SECOND])
+def test_o05_a_retry_after_past_the_deadline_ends_as_age_exhausted(retry_after_us: int) -> None:
+    outcome = replace(RETRYABLE, retry_after_us=retry_after_us)
+    policy = replace(SIX_ATTEMPT_POLICY, retry_after_cap=100 * DAY)
+    decision = decide(leased(), outcome, policy, NOW, 0.5)
     assert (decision.disposition, decision.cause) == (Disposition.DEAD, DeadLetterCause.AGE_EXHAUSTED)
-    clamped = decide(leased(), asking, PATIENT, NOW, 0.5)
-    assert (clamped.disposition, clamped.delay_us) == (Disposition.WAITING, PATIENT.retry_after_cap)
+    clamped = decide(leased(), outcome, SIX_ATTEMPT_POLICY, NOW, 0.5)
+    assert (clamped.disposition, clamped.delay_us) == (Disposition.WAITING, SIX_ATTEMPT_POLICY.retry_after_cap)
 
 
 @pytest.mark.promise("decide-permanent-never-schedules")
-def test_attempts_are_named_before_age() -> None:
+def test_other_causes_take_precedence_over_age_exhausted() -> None:
     assert judge(leased(attempt=6, deadline_at=NOW - 1), RETRYABLE).cause is DeadLetterCause.ATTEMPTS_EXHAUSTED
     assert judge(leased(attempt=1, deadline_at=NOW - 1), PERMANENT).cause is DeadLetterCause.PERMANENT
 
@@ -303,7 +312,7 @@ def test_attempts_are_named_before_age() -> None:
 
 
 @pytest.mark.promise("decide-deferred-never-charges")
-def test_interrupted_gives_the_charge_back_however_often() -> None:
+def test_interruption_never_counts_as_an_attempt() -> None:
     for deferrals in (0, 18, 19, 20, 10**9):
         decision = judge(leased(attempt=6, own_faults=deferrals, ambiguous=True), outcomes.INTERRUPTED)
         assert decision == Decision(
@@ -313,50 +322,54 @@ def test_interrupted_gives_the_charge_back_however_often() -> None:
 
 @pytest.mark.promise("decide-deferred-never-charges")
 @pytest.mark.parametrize(
-    ("before", "entry"), [(0, EntryKind.DEFERRAL), (18, EntryKind.DEFERRAL), (19, EntryKind.ATTEMPT)]
+    ("prior_faults", "entry"), [(0, EntryKind.DEFERRAL), (18, EntryKind.DEFERRAL), (19, EntryKind.ATTEMPT)]
 )
-def test_the_twentieth_own_fault_in_a_row_is_charged(before: int, entry: EntryKind) -> None:
+def test_twentieth_consecutive_internal_fault_counts_as_an_attempt(prior_faults: int, entry: EntryKind) -> None:
     assert OWN_FAULTS_PER_ATTEMPT == 20
-    decision = judge(leased(own_faults=before), OWN_FAULT)
+    decision = judge(leased(own_faults=prior_faults), OWN_FAULT)
     assert (decision.disposition, decision.entry) == (Disposition.WAITING, entry)
-    last = judge(leased(attempt=6, own_faults=before), OWN_FAULT)
+    last = judge(leased(attempt=6, own_faults=prior_faults), OWN_FAULT)
     assert last.cause is (DeadLetterCause.ATTEMPTS_EXHAUSTED if entry is EntryKind.ATTEMPT else None)
 
 
 @pytest.mark.promise("decide-deferred-never-charges")
 @pytest.mark.parametrize("category", [c for c in Category if c is not Category.OWN_FAULT])
-def test_no_other_wait_is_ever_charged(category: Category) -> None:
+def test_other_deferrals_never_count_as_an_attempt(category: Category) -> None:
     decision = judge(leased(attempt=6, own_faults=10**6), Outcome(OutcomeKind.DEFERRED, category))
     assert (decision.disposition, decision.entry) == (Disposition.WAITING, EntryKind.DEFERRAL)
 
 
 @pytest.mark.promise("decide-deferred-never-charges")
 @pytest.mark.parametrize("category", Category)
-def test_an_interruption_is_never_charged_whatever_its_reason(category: Category) -> None:
+def test_interruption_is_a_deferral_in_every_category(category: Category) -> None:
     decision = judge(leased(attempt=6, own_faults=10**6), Outcome(OutcomeKind.INTERRUPTED, category))
     assert (decision.disposition, decision.entry) == (Disposition.WAITING, EntryKind.DEFERRAL)
 
 
 @pytest.mark.promise("deferred-minimum-delay")
 def test_a_deferral_waits_at_least_its_minimum() -> None:
-    for asked, delay in ((0, MIN_DEFERRAL), (-5, MIN_DEFERRAL), (MINUTE, MINUTE)):
-        assert decide(leased(), OWN_FAULT, PATIENT, NOW, 0.0, asked).delay_us == delay
-        assert decide(leased(), outcomes.INTERRUPTED, PATIENT, NOW, 0.0, asked).delay_us == delay
+    for min_delay, delay in ((0, MIN_DEFERRAL), (-5, MIN_DEFERRAL), (MINUTE, MINUTE)):
+        assert decide(leased(), OWN_FAULT, SIX_ATTEMPT_POLICY, NOW, 0.0, min_delay).delay_us == delay
+        assert decide(leased(), outcomes.INTERRUPTED, SIX_ATTEMPT_POLICY, NOW, 0.0, min_delay).delay_us == delay
 
 
 @pytest.mark.promise("deferred-minimum-delay")
-def test_the_wait_doubles_while_a_fault_of_our_own_stays() -> None:
-    waits = [judge(leased(own_faults=before), OWN_FAULT).delay_us // SECOND for before in range(8)]
+def test_delay_doubles_with_consecutive_internal_faults() -> None:
+    waits = [judge(leased(own_faults=prior_faults), OWN_FAULT).delay_us // SECOND for prior_faults in range(8)]
     assert waits == [1, 2, 4, 8, 16, 32, 32, 32]
     assert judge(leased(own_faults=8), outcomes.INTERRUPTED).delay_us == SECOND, "an interruption is no fault"
-    assert decide(leased(own_faults=1), OWN_FAULT, PATIENT, NOW, 0.5, MINUTE).delay_us == MINUTE
+    assert decide(leased(own_faults=1), OWN_FAULT, SIX_ATTEMPT_POLICY, NOW, 0.5, MINUTE).delay_us == MINUTE
 
 
-def test_a_disabled_destination_holds_and_age_runs() -> None:
+def test_disabled_destination_holds_the_delivery_until_max_age() -> None:
     held = judge(leased(own_faults=19), DISABLED)
     assert (held.disposition, held.hold) == (Disposition.WAITING, HoldReason.DESTINATION_DISABLED)
-    old = judge(leased(deadline_at=NOW + 1), DISABLED)
-    assert (old.cause, old.hold, old.entry) == (DeadLetterCause.AGE_EXHAUSTED, HoldReason.NONE, EntryKind.DEFERRAL)
+    expired = judge(leased(deadline_at=NOW + 1), DISABLED)
+    assert (expired.cause, expired.hold, expired.entry) == (
+        DeadLetterCause.AGE_EXHAUSTED,
+        HoldReason.NONE,
+        EntryKind.DEFERRAL,
+    )
 
 
 # ---- a cancellation that was asked for while it ran --------------------------------------------
@@ -364,15 +377,15 @@ def test_a_disabled_destination_holds_and_age_runs() -> None:
 
 @settings(deadline=None, max_examples=200)
 @given(STANDINGS, OUTCOMES, POLICIES)
-def test_a_requested_cancellation_ends_whatever_did_not_succeed(
+def test_requested_cancellation_applies_unless_the_attempt_succeeded(
     standing: DeliverySnapshot, outcome: Outcome, policy: Policy
 ) -> None:
     decision = decide(standing, outcome, policy, NOW, 0.5)
-    asked = decide(standing._replace(cancel_requested=True), outcome, policy, NOW, 0.5)
+    after_cancel = decide(standing._replace(cancel_requested=True), outcome, policy, NOW, 0.5)
     if standing.disposition is not Disposition.LEASED or outcome.kind in SUCCESS:
-        assert asked == decision
+        assert after_cancel == decision
     else:
-        assert asked == replace(
+        assert after_cancel == replace(
             decision, disposition=Disposition.CANCELLED, delay_us=0, cause=None, hold=HoldReason.NONE
         ), "and what was charged stays so"
 
@@ -380,14 +393,14 @@ def test_a_requested_cancellation_ends_whatever_did_not_succeed(
 # ---- late reports (contract 2) ------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("standing", [d for d in Disposition if d is not Disposition.LEASED])
+@pytest.mark.parametrize("state", [d for d in Disposition if d is not Disposition.LEASED])
 @pytest.mark.parametrize("kind", OutcomeKind)
-def test_late_reports(standing: Disposition, kind: OutcomeKind) -> None:
-    row = DeliverySnapshot(standing, 1, 6, FAR, ambiguous=True)
+def test_late_reports(state: Disposition, kind: OutcomeKind) -> None:
+    row = DeliverySnapshot(state, 1, 6, FAR_DEADLINE, ambiguous=True)
     decision = judge(row, Outcome(kind, Category.OK, flags=Flag.RECEIVER_DUPLICATE))
-    accepted = standing is Disposition.WAITING and kind in SUCCESS
+    accepted = state is Disposition.WAITING and kind in SUCCESS
     assert decision == Decision(
-        SUCCESS[kind] if accepted else standing,
+        SUCCESS[kind] if accepted else state,
         EntryKind.EVIDENCE,
         Category.OK,
         1,

@@ -13,18 +13,18 @@ NONE = Effect(EffectVerdict.NONE)
 APPLIED = Effect(EffectVerdict.APPLIED)
 REFUSED = ("permanent", "http_4xx")
 BUSY = ("retryable", "http_5xx")
-ASKED = ("retryable", "retry_requested")
+RETRY_REQUESTED = ("retryable", "retry_requested")
 RAISED = ("retryable", "handler_error")
-UNSURE = ("unknown", "timeout_sent")
+TIMED_OUT = ("unknown", "timeout_sent")
 LOST = ("unknown", "worker_lost")
-ASKING = ("retryable", "confirm_failed")
+CONFIRM_FAILED = ("retryable", "confirm_failed")
 
 
 def in_doubt(*numbers: int) -> Effect:
     return Effect(EffectVerdict.IN_DOUBT, tuple((0, number) for number in numbers))
 
 
-def answered(status: int, outcome: str = "retryable", flags: Flag = Flag.NONE) -> tuple[str, str, Flag, int]:
+def http_attempt(status: int, outcome: str = "retryable", flags: Flag = Flag.NONE) -> tuple[str, str, Flag, int]:
     return (outcome, f"http_{status // 100}xx", flags, status)
 
 
@@ -38,29 +38,29 @@ def history(*attempts: Any) -> list[AttemptRecord]:
     [
         ([], NONE),
         ([BUSY, BUSY, REFUSED], NONE),
-        ([ASKED, ("permanent", "handler_error")], NONE),
+        ([RETRY_REQUESTED, ("permanent", "handler_error")], NONE),
         ([RAISED], in_doubt(1)),
         ([RAISED, RAISED, ("permanent", "rejected")], in_doubt(1, 2)),
-        ([BUSY, UNSURE, LOST], in_doubt(2, 3)),
-        ([UNSURE, ASKING, ASKING], in_doubt(1)),
+        ([BUSY, TIMED_OUT, LOST], in_doubt(2, 3)),
+        ([TIMED_OUT, CONFIRM_FAILED, CONFIRM_FAILED], in_doubt(1)),
         ([(*BUSY, Flag.LATE)], in_doubt(1)),
-        ([UNSURE, (*REFUSED, Flag.RULED_OUT)], NONE),
-        ([UNSURE, (*RAISED, Flag.RULED_OUT)], in_doubt(2)),
+        ([TIMED_OUT, (*REFUSED, Flag.RULED_OUT)], NONE),
+        ([TIMED_OUT, (*RAISED, Flag.RULED_OUT)], in_doubt(2)),
         ([RAISED, ("delivered", "ok")], APPLIED),
-        ([UNSURE, ("delivered", "confirmed", Flag.CONFIRMED)], APPLIED),
-        ([answered(status) for status in (501, 505, 429, 409)], NONE),
-        ([answered(status, "permanent") for status in (307, 308, 400, 422)], NONE),
-        ([answered(500), answered(501), answered(503)], in_doubt(1, 3)),
-        ([answered(status, "permanent") for status in (301, 302, 303)], in_doubt(1, 2, 3)),
-        ([answered(501), answered(409, flags=Flag.RECEIVER_DUPLICATE)], in_doubt(2)),
-        ([answered(500), (*REFUSED, Flag.RULED_OUT)], NONE),
+        ([TIMED_OUT, ("delivered", "confirmed", Flag.CONFIRMED)], APPLIED),
+        ([http_attempt(status) for status in (501, 505, 429, 409)], NONE),
+        ([http_attempt(status, "permanent") for status in (307, 308, 400, 422)], NONE),
+        ([http_attempt(500), http_attempt(501), http_attempt(503)], in_doubt(1, 3)),
+        ([http_attempt(status, "permanent") for status in (301, 302, 303)], in_doubt(1, 2, 3)),
+        ([http_attempt(501), http_attempt(409, flags=Flag.RECEIVER_DUPLICATE)], in_doubt(2)),
+        ([http_attempt(500), (*REFUSED, Flag.RULED_OUT)], NONE),
     ],
 )
-def test_what_attempts_say_of_the_effect(attempts: list[Any], effect: Effect) -> None:
+def test_effect_verdict_follows_from_the_attempt_history(attempts: list[Any], effect: Effect) -> None:
     assert judge(history(*attempts)) == effect
     assert judge(history(*attempts), reported=True) == APPLIED
 
 
 def test_attempts_are_named_with_their_generation() -> None:
-    attempts = [AttemptRecord(0, 2, *RAISED), AttemptRecord(1, 1, *BUSY), AttemptRecord(1, 2, *UNSURE)]
+    attempts = [AttemptRecord(0, 2, *RAISED), AttemptRecord(1, 1, *BUSY), AttemptRecord(1, 2, *TIMED_OUT)]
     assert judge(attempts) == Effect(EffectVerdict.IN_DOUBT, ((0, 2), (1, 2)))

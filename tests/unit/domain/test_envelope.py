@@ -53,7 +53,7 @@ def test_only_the_new_release_reads_version_2() -> None:
 
 
 @pytest.mark.promise("envelope-unknown-version-left")
-def test_an_unknown_version_is_said_before_the_bytes_are_looked_at() -> None:
+def test_unknown_version_is_reported_before_the_hash_is_checked() -> None:
     """Work for a newer release must not be called corrupt by an older one."""
     for body, digest in ((V2, b"wrong"), (b"\xff", payload_hash(JSON, b"\xff"))):
         with pytest.raises(Undecodable, match="not known"):
@@ -61,7 +61,7 @@ def test_an_unknown_version_is_said_before_the_bytes_are_looked_at() -> None:
 
 
 @pytest.mark.promise("envelope-versioned")
-def test_the_versions_make_the_routes_that_each_worker_claims() -> None:
+def test_decoder_versions_determine_the_routes_a_worker_claims() -> None:
     assert OLD.versions == {1}
     assert NEW.versions == {1, 2}
     old, new = ({route_of("invoice", version) for version in d.versions} for d in (OLD, NEW))
@@ -96,9 +96,9 @@ def test_a_version_is_a_small_positive_integer(version: Any) -> None:
 @pytest.mark.promise("envelope-corrupt")
 @settings(deadline=None)
 @given(st.binary(min_size=1, max_size=64), st.data())
-def test_any_changed_bit_is_seen_before_the_decoder_is_called(body: bytes, data: st.DataObject) -> None:
-    called: list[bytes] = []
-    decoders = Decoders({1: called.append})
+def test_corruption_is_detected_before_the_decoder_is_called(body: bytes, data: st.DataObject) -> None:
+    decoded: list[bytes] = []
+    decoders = Decoders({1: decoded.append})
     digest = payload_hash(JSON, body)
     bit = data.draw(st.integers(0, len(body) * 8 - 1))
     changed = bytearray(body)
@@ -106,12 +106,12 @@ def test_any_changed_bit_is_seen_before_the_decoder_is_called(body: bytes, data:
     for stored in (bytes(changed), body[:-1], body + b"\x00"):
         with pytest.raises(Undecodable, match="does not match its hash"):
             decoders.decode(1, JSON, stored, digest)
-    assert called == []
+    assert decoded == []
     decoders.decode(1, JSON, body, digest)
-    assert called == [body]
+    assert decoded == [body]
 
 
-def test_a_changed_content_type_is_seen() -> None:
+def test_changed_content_type_is_detected() -> None:
     with pytest.raises(Undecodable, match="hash"):
         OLD.decode(1, "text/plain", V1, payload_hash(JSON, V1))
 
@@ -133,7 +133,7 @@ def test_a_changed_content_type_is_seen() -> None:
         b"[" * 100_000,
     ],
 )
-def test_bytes_that_are_no_version_1_envelope(body: bytes) -> None:
+def test_invalid_version_1_envelope_is_undecodable(body: bytes) -> None:
     with pytest.raises(Undecodable, match="not a valid version 1 envelope"):
         read(OLD, 1, body)
 
@@ -157,13 +157,13 @@ def test_no_byte_of_the_payload_is_in_the_error(decoder: Callable[[bytes], Any],
     for digest in (payload_hash(JSON, body), payload_hash(JSON, b"other")):
         with pytest.raises(Undecodable) as caught:
             decoders.decode(1, JSON, body, digest)
-        said = "".join(traceback.format_exception(caught.value)) + repr(caught.value.args)
-        assert SECRET not in said
-        assert "hunter2" not in said
+        error_text = "".join(traceback.format_exception(caught.value)) + repr(caught.value.args)
+        assert SECRET not in error_text
+        assert "hunter2" not in error_text
         assert caught.value.__cause__ is None
 
 
-def test_our_own_memory_running_out_is_not_the_payloads_fault() -> None:
+def test_memory_error_is_not_reported_as_corruption() -> None:
     def starved(body: bytes) -> Any:
         raise MemoryError
 
@@ -189,7 +189,7 @@ def test_golden_payload_hash() -> None:
     assert payload_hash(JSON, b"{}").hex() == golden
 
 
-def test_the_hash_tells_type_and_bytes_apart() -> None:
+def test_hash_distinguishes_content_type_from_body() -> None:
     hashes = {
         payload_hash("text/plain", b""),
         payload_hash("", b"text/plain"),

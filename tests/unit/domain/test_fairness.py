@@ -36,19 +36,19 @@ SECOND = 1_000_000
     ],
 )
 def test_jains_index(shares: list[float], index: float | None) -> None:
-    found = jain(shares)
-    assert found == (None if index is None else pytest.approx(index))
+    actual = jain(shares)
+    assert actual == (None if index is None else pytest.approx(index))
 
 
 @given(st.lists(st.integers(0, 10**9), min_size=1, max_size=50).filter(any))
-def test_jains_index_is_between_one_nth_and_one_and_knows_no_unit(shares: list[int]) -> None:
-    found, scaled = jain(shares), jain([share * 1000 for share in shares])
-    assert found is not None
-    assert scaled == pytest.approx(found)
-    assert 1 / len(shares) * (1 - 1e-9) <= found <= 1.0
+def test_jains_index_is_between_one_nth_and_one_and_scale_invariant(shares: list[int]) -> None:
+    index, scaled = jain(shares), jain([share * 1000 for share in shares])
+    assert index is not None
+    assert scaled == pytest.approx(index)
+    assert 1 / len(shares) * (1 - 1e-9) <= index <= 1.0
 
 
-def test_the_ceiling_is_the_least_of_what_slots_serve_and_what_rates_permit() -> None:
+def test_capacity_is_the_minimum_of_slot_rate_and_concurrency_bounds() -> None:
     half = 500_000.0
     assert capacity(10, half, None, None) == Capacity(20.0, Bottleneck.SLOTS)
     assert capacity(10, half, 5.0, None) == Capacity(5.0, Bottleneck.RATE)
@@ -59,7 +59,7 @@ def test_the_ceiling_is_the_least_of_what_slots_serve_and_what_rates_permit() ->
     assert capacity(10, half, 9.0, 4) == Capacity(8.0, Bottleneck.CONCURRENCY)
 
 
-def test_without_a_worker_nothing_is_served_and_without_data_only_rates_are_known() -> None:
+def test_capacity_without_workers_or_duration_data() -> None:
     assert capacity(0, 500_000.0, 5.0, 3) == Capacity(0.0, Bottleneck.NO_WORKER)
     assert capacity(4, None, None, 3) == Capacity(None, Bottleneck.UNKNOWN)
     assert capacity(4, 0.0, None, None) == Capacity(None, Bottleneck.UNKNOWN)
@@ -78,16 +78,18 @@ def test_how_long_a_backlog_takes_to_drain() -> None:
 
 @pytest.mark.promise("overload-is-said")
 @given(st.integers(1, 10**9), st.floats(1, 100), st.floats(0.001, 10**6), st.floats(0, 10**6))
-def test_a_drain_is_finite_exactly_below_the_ceiling(waiting: int, each: float, most: float, load: float) -> None:
-    found = drain_us(waiting, each, most, load)
-    assert (found is None) == (load >= most)
-    if found is not None:
-        done = (most - load) * found / SECOND
-        assert done >= waiting * each or math.isclose(done, waiting * each)
+def test_drain_time_is_finite_only_when_load_is_below_capacity(
+    waiting: int, each: float, most: float, load: float
+) -> None:
+    duration_us = drain_us(waiting, each, most, load)
+    assert (duration_us is None) == (load >= most)
+    if duration_us is not None:
+        completed = (most - load) * duration_us / SECOND
+        assert completed >= waiting * each or math.isclose(completed, waiting * each)
 
 
 @pytest.mark.promise("overload-is-said")
-def test_overload_is_a_load_that_stays_above_a_known_ceiling_while_work_waits() -> None:
+def test_overload_needs_sustained_load_above_capacity_and_a_backlog() -> None:
     ceiling = Capacity(10.0, Bottleneck.SLOTS)
     assert overloaded(ceiling, 11.0, 12.0, 1)
     assert not overloaded(ceiling, 10.0, 12.0, 1)
@@ -104,7 +106,7 @@ def test_attempts_for_each_delivery_are_at_least_one() -> None:
     assert expected_attempts(3, 7) == 1.0, "cancelled ones had none"
 
 
-def test_a_short_windows_rate_is_not_blown_up() -> None:
+def test_rate_over_a_short_window_is_not_inflated() -> None:
     assert per_second(600, 300 * SECOND) == 2.0
     assert per_second(60, 1 * SECOND) == 1.0
     assert per_second(0, 0) == 0.0

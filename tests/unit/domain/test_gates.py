@@ -18,7 +18,7 @@ NOW = 1_800_000_000_000_000
 
 
 @pytest.mark.parametrize(
-    ("text", "tokens", "per_us", "shown"),
+    ("text", "tokens", "per_us", "formatted"),
     [
         ("5/s", 5, 1_000_000, "5/s"),
         ("100/min", 100, 60_000_000, "100/min"),
@@ -31,16 +31,16 @@ NOW = 1_800_000_000_000_000
         ("1/31d", 1, 2_678_400_000_000, "1/31d"),
     ],
 )
-def test_a_rate_is_read_and_shown(text: str, tokens: int, per_us: int, shown: str) -> None:
+def test_rate_is_parsed_and_formatted(text: str, tokens: int, per_us: int, formatted: str) -> None:
     rate = Rate.parse(text)
-    assert (rate.tokens, rate.per_us, str(rate)) == (tokens, per_us, shown)
+    assert (rate.tokens, rate.per_us, str(rate)) == (tokens, per_us, formatted)
 
 
 @pytest.mark.parametrize(
     "text",
     ["", "5", "/s", "5/", "-5/s", "5.5/s", "_/s", "5/s/s", "five/s", "5/fortnight", "\u0665/s", "5/1h30m", "5//s"],
 )
-def test_what_is_no_rate_says_how_one_looks(text: str) -> None:
+def test_invalid_rate_error_shows_an_example(text: str) -> None:
     with pytest.raises(InvalidInput, match="not a rate") as caught:
         Rate.parse(text)
     assert "5/s" in (caught.value.hint or "")
@@ -57,19 +57,19 @@ sound_rates = st.builds(Rate, st.integers(1, MAX_TOKENS), st.integers(1000, 86_4
 
 
 @given(rates)
-def test_every_rate_reads_back_from_what_is_shown(rate: Rate) -> None:
+def test_rate_round_trips_through_text(rate: Rate) -> None:
     assert Rate.parse(str(rate)) == rate
 
 
 @given(rates)
-def test_a_token_is_never_cheaper_than_said_and_the_default_burst_is_a_limit_of_its_own(rate: Rate) -> None:
+def test_token_interval_rounds_up_and_default_burst_is_valid(rate: Rate) -> None:
     assert rate.interval_ns * rate.tokens >= rate.per_us * 1000
     assert (rate.interval_ns - 1) * rate.tokens < rate.per_us * 1000
     assert 1 <= rate.default_burst <= max(1, rate.per_second / 10)
     assert Limit(rate, rate.default_burst).burst == rate.default_burst
 
 
-def test_a_burst_is_a_tenth_of_a_second_and_one_at_least() -> None:
+def test_default_burst_is_a_tenth_of_a_second_and_at_least_one() -> None:
     assert [Rate.parse(text).default_burst for text in ("1/h", "5/s", "19/s", "20/s", "500/s")] == [1, 1, 1, 2, 50]
 
 
@@ -81,15 +81,13 @@ steps = st.lists(st.tuples(st.integers(0, 5_000_000), st.integers(0, 50)), min_s
 
 @pytest.mark.promise("rate-within-its-burst")
 @given(sound_rates, st.integers(1, 100), steps)
-def test_no_window_lets_more_start_than_its_burst_and_its_rate(
-    rate: Rate, burst: int, asked: list[tuple[int, int]]
-) -> None:
+def test_starts_in_any_window_stay_within_burst_and_rate(rate: Rate, burst: int, asked: list[tuple[int, int]]) -> None:
     """By brute force over every window, however greedily tokens are taken."""
     interval, tat, now = rate.interval_ns, 0, NOW
     starts: list[int] = []
-    for pause, want in asked:
+    for pause, requested in asked:
         now += pause
-        used = min(want, gates.tokens(tat, interval, burst, now))
+        used = min(requested, gates.tokens(tat, interval, burst, now))
         if used:
             tat = gates.spent(tat, interval, now, used)
         starts += [now] * used
@@ -99,26 +97,26 @@ def test_no_window_lets_more_start_than_its_burst_and_its_rate(
 
 
 @given(sound_rates, st.integers(1, 100), steps)
-def test_a_bucket_is_never_over_full_nor_below_empty_and_waits_as_long_as_it_says(
+def test_bucket_stays_in_bounds_and_refills_at_the_predicted_time(
     rate: Rate, burst: int, asked: list[tuple[int, int]]
 ) -> None:
     interval, tat, now = rate.interval_ns, 0, NOW
-    for pause, want in asked:
+    for pause, requested in asked:
         now += pause
-        left = gates.tokens(tat, interval, burst, now)
-        assert 0 <= left <= burst
-        used = min(want, left)
+        available = gates.tokens(tat, interval, burst, now)
+        assert 0 <= available <= burst
+        used = min(requested, available)
         if used:
             tat = gates.spent(tat, interval, now, used)
-        assert gates.tokens(tat, interval, burst, now) == left - used
-        for wanted in {1, burst, left - used + 1} - {burst + 1}:
-            at = gates.refilled_at(tat, interval, burst, wanted)
-            assert gates.tokens(tat, interval, burst, max(at, now)) >= wanted
+        assert gates.tokens(tat, interval, burst, now) == available - used
+        for needed in {1, burst, available - used + 1} - {burst + 1}:
+            at = gates.refilled_at(tat, interval, burst, needed)
+            assert gates.tokens(tat, interval, burst, max(at, now)) >= needed
             if at > now:
-                assert gates.tokens(tat, interval, burst, at - 1) < wanted
+                assert gates.tokens(tat, interval, burst, at - 1) < needed
 
 
-def test_an_idle_bucket_is_full_and_no_fuller() -> None:
+def test_idle_bucket_refills_only_up_to_the_burst() -> None:
     interval = Rate.parse("10/s").interval_ns
     assert gates.tokens(0, interval, 5, NOW) == 5
     tat = gates.spent(0, interval, NOW, 5)
@@ -129,17 +127,17 @@ def test_an_idle_bucket_is_full_and_no_fuller() -> None:
 
 
 @given(sound_rates, st.integers(1, 1000))
-def test_who_found_none_waits_for_some_but_never_for_more_than_there_can_be(rate: Rate, burst: int) -> None:
-    wanted = gates.chunk(rate.interval_ns, burst)
-    assert 1 <= wanted <= burst
-    assert wanted == 1 or wanted * rate.interval_ns <= gates.CHUNK_S * 1e9
+def test_refill_chunk_is_between_one_token_and_the_burst(rate: Rate, burst: int) -> None:
+    chunk_size = gates.chunk(rate.interval_ns, burst)
+    assert 1 <= chunk_size <= burst
+    assert chunk_size == 1 or chunk_size * rate.interval_ns <= gates.CHUNK_S * 1e9
 
 
 # --- limits
 
 
 @pytest.mark.parametrize(
-    ("said", "param", "message"),
+    ("fields", "param", "message"),
     [
         ({"burst": 5}, "burst", "requires a rate"),
         ({"rate": Rate(1, 1_000_000), "burst": 0}, "burst", "must be 1 to"),
@@ -153,20 +151,20 @@ def test_who_found_none_waits_for_some_but_never_for_more_than_there_can_be(rate
         ({"when_full": WhenFull.FLAG}, "when_full", "max_waiting"),
     ],
 )
-def test_a_limit_has_bounds(said: dict[str, object], param: str, message: str) -> None:
+def test_a_limit_has_bounds(fields: dict[str, object], param: str, message: str) -> None:
     with pytest.raises(InvalidInput, match=message) as caught:
-        replace(Limit(), **said)  # type: ignore[arg-type]
+        replace(Limit(), **fields)  # type: ignore[arg-type]
     assert caught.value.param == param
 
 
-def test_no_concurrency_is_a_pause() -> None:
+def test_zero_concurrency_is_refused_with_a_hint_to_pause() -> None:
     with pytest.raises(InvalidInput) as caught:
         Limit(concurrency=0)
     assert "pause" in (caught.value.hint or "")
 
 
 @given(rates, st.none() | st.integers(1, MAX_TOKENS))
-def test_no_bucket_outgrows_what_a_ledger_can_count_in(rate: Rate, burst: int | None) -> None:
+def test_bucket_state_fits_in_63_bits(rate: Rate, burst: int | None) -> None:
     try:
         limit = Limit(rate, burst)
     except InvalidInput:
@@ -176,13 +174,13 @@ def test_no_bucket_outgrows_what_a_ledger_can_count_in(rate: Rate, burst: int | 
     assert tat + used * rate.interval_ns < 2**63
 
 
-def test_an_empty_limit_says_nothing() -> None:
+def test_limit_is_empty_only_without_any_setting() -> None:
     assert Limit().empty
     assert not Limit(weight=2).empty
     assert not Limit(concurrency=1).empty
 
 
-def test_a_gate_reads_as_a_person_would_say_it() -> None:
+def test_gate_has_a_readable_string_form() -> None:
     assert str(Gate(GateKind.ALL)) == "everything"
     assert str(Gate(GateKind.TENANT, "acme")) == "tenant acme"
 
@@ -190,11 +188,11 @@ def test_a_gate_reads_as_a_person_would_say_it() -> None:
 # --- blocks
 
 
-def outcome(category: Category, status: int | None, wait: int | None, **more: object) -> Outcome:
-    return Outcome(OutcomeKind.RETRYABLE, category, status=status, retry_after_us=wait, **more)  # type: ignore[arg-type]
+def outcome(category: Category, status: int | None, wait: int | None, **fields: object) -> Outcome:
+    return Outcome(OutcomeKind.RETRYABLE, category, status=status, retry_after_us=wait, **fields)  # type: ignore[arg-type]
 
 
-def test_an_answer_that_asks_to_be_left_alone_blocks_and_others_do_not() -> None:
+def test_only_throttling_responses_block_the_destination() -> None:
     assert gates.blocks(outcome(Category.HTTP_429, 429, 1_000_000))
     assert gates.blocks(outcome(Category.HTTP_5XX, 503, 1_000_000))
     assert gates.blocks(outcome(Category.HANDLER_ERROR, None, 1_000_000, block_destination=True))
@@ -206,22 +204,22 @@ def test_an_answer_that_asks_to_be_left_alone_blocks_and_others_do_not() -> None
 
 
 @pytest.mark.promise("paced-by-answers")
-def test_a_pace_begins_with_what_got_through_and_follows_the_answers() -> None:
+def test_adaptive_rate_starts_at_the_accepted_rate_and_converges() -> None:
     """A receiver that takes ten a second, all others of which it answers 429."""
     rate = gates.paced(None, 10, 90)
     assert str(rate) == "10/s"
-    seen = []
+    observed_rates = []
     for _ in range(100):
         assert rate is not None
         refused = max(0, round(rate.per_second - 10))
-        seen.append(rate.per_second)
+        observed_rates.append(rate.per_second)
         rate = gates.paced(rate, min(10, round(rate.per_second)), refused)
-    assert 8 < sum(seen) / len(seen) < 11
-    assert max(seen) < 14
+    assert 8 < sum(observed_rates) / len(observed_rates) < 11
+    assert max(observed_rates) < 14
 
 
 @pytest.mark.promise("paced-by-answers")
-def test_a_pace_never_stands_still_and_ends_where_it_is_not_needed() -> None:
+def test_adaptive_rate_has_a_floor_and_is_lifted_after_successes() -> None:
     rate = gates.paced(None, 0, 100)
     assert str(rate) == "1/s"
     for _ in range(50):
@@ -235,6 +233,6 @@ def test_a_pace_never_stands_still_and_ends_where_it_is_not_needed() -> None:
 
 @pytest.mark.promise("block-on-retry-after")
 @given(st.integers(1, 10**12), st.floats(0, 1, exclude_max=True))
-def test_a_block_ends_when_it_was_asked_to_or_a_little_later_and_never_before(wait: int, u: float) -> None:
+def test_block_ends_at_the_requested_time_plus_bounded_jitter(wait: int, u: float) -> None:
     until = gates.blocked_until(NOW, wait, u)
     assert NOW + wait <= until <= NOW + wait + min(wait // 10, gates.MOST_JITTER_US)

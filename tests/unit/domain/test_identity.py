@@ -93,7 +93,7 @@ def test_one_vector_written_out_by_hand() -> None:
     assert identity.delivery_id("invoice", "acme", 1) == hashlib.sha256(document).digest()[:16]
 
 
-def test_every_vector_is_another_id() -> None:
+def test_every_vector_has_a_distinct_id() -> None:
     assert len({vector["id_hex"] for vector in frozen().values()}) == len(CASES)
 
 
@@ -129,7 +129,7 @@ def test_ids_are_equal_exactly_when_typed_parts_are(one: list[Any], other: list[
 
 @pytest.mark.promise("identity-typed")
 @pytest.mark.parametrize(
-    ("one", "other"),
+    ("key", "other_key"),
     [
         (1, "1"),
         (1, True),
@@ -156,12 +156,12 @@ def test_ids_are_equal_exactly_when_typed_parts_are(one: list[Any], other: list[
         (("a" + "s\x00\x00\x00\x00\x00\x00\x00\x01b",), ("a", "b")),
     ],
 )
-def test_different_keys(one: Any, other: Any) -> None:
-    assert identity.delivery_id("h", "t", one) != identity.delivery_id("h", "t", other)
-    assert identity.event_id("t", one) != identity.event_id("t", other)
+def test_different_keys(key: Any, other_key: Any) -> None:
+    assert identity.delivery_id("h", "t", key) != identity.delivery_id("h", "t", other_key)
+    assert identity.event_id("t", key) != identity.event_id("t", other_key)
 
 
-def test_the_normalisation_pair_is_one() -> None:
+def test_nfc_and_nfd_samples_are_canonically_equivalent() -> None:
     assert unicodedata.normalize("NFC", NFD) == NFC != NFD
 
 
@@ -197,18 +197,18 @@ def test_boundaries_between_handler_tenant_and_key_hold() -> None:
 
 
 @pytest.mark.promise("event-ids")
-def test_kinds_do_not_meet() -> None:
+def test_ids_of_different_kinds_do_not_collide() -> None:
     delivery = identity.delivery_id("h", "t", "k")
     assert identity.replay_id(delivery, 1) != identity.attempt_id(delivery, 1)
     assert identity.derive("delivery", "t", ("k",)) != identity.event_id("t", "k")
 
 
 @pytest.mark.promise("identity-destination-by-id", "event-ids")
-def test_generations_attempts_and_destinations_count_apart() -> None:
+def test_ids_differ_by_generation_attempt_and_destination() -> None:
     delivery = identity.delivery_id("h", "t", "k")
-    other = identity.delivery_id("h", "t", "k2")
-    ids = {identity.replay_id(d, n) for d in (delivery, other) for n in range(50)}
-    ids |= {identity.attempt_id(d, n) for d in (delivery, other) for n in range(50)}
+    other_delivery = identity.delivery_id("h", "t", "k2")
+    ids = {identity.replay_id(d, n) for d in (delivery, other_delivery) for n in range(50)}
+    ids |= {identity.attempt_id(d, n) for d in (delivery, other_delivery) for n in range(50)}
     assert len(ids) == 200
     event = identity.event_id("t", "e")
     hooks = [(t, e, d) for t in ("t", "t2") for e in (event, delivery) for d in ("dst_1", "dst_2")]
@@ -236,7 +236,7 @@ def test_a_falsy_or_partly_empty_key_is_a_key(key: Any) -> None:
 
 @pytest.mark.promise("bad-names")
 @pytest.mark.parametrize("text", [chr(0xD800), f"a{chr(0xDFFF)}b", chr(0xDCFF)])
-def test_a_lone_surrogate_is_refused_wherever_it_stands(text: str) -> None:
+def test_lone_surrogate_is_refused_in_any_position(text: str) -> None:
     for derive in (
         lambda: identity.delivery_id("h", "t", text),
         lambda: identity.delivery_id("h", "t", ("a", ("b", text))),
@@ -270,7 +270,7 @@ def test_a_key_has_limits() -> None:
         identity.delivery_id("h", "t", nested)
 
 
-def test_unique_says_what_it_is() -> None:
+def test_unique_sentinel_has_a_readable_repr() -> None:
     assert repr(identity.UNIQUE) == "UNIQUE"
     assert isinstance(identity.UNIQUE, identity.Unique)
 
@@ -287,8 +287,8 @@ def test_text_round_trip_in_either_case_and_with_look_alikes(raw: bytes, data: s
     assert text == "dlv_" + reference_base32(raw)
     assert identity.from_text("dlv", text) == raw
     assert identity.from_text("dlv", text.upper()) == raw
-    alike = {"0": "0oO", "1": "1iIlL"}
-    tail = "".join(data.draw(st.sampled_from(alike.get(c, c + c.upper()))) for c in text[4:])
+    lookalikes = {"0": "0oO", "1": "1iIlL"}
+    tail = "".join(data.draw(st.sampled_from(lookalikes.get(c, c + c.upper()))) for c in text[4:])
     assert identity.from_text("dlv", "dlv_" + tail) == raw
 
 
@@ -349,12 +349,12 @@ def test_routes_and_flows_are_63_bit_numbers(handler: str, version: int, destina
     assert flow == int.from_bytes(reference_id("flow", (handler, version, destination, tenant))[:8], "big") // 2
 
 
-def test_a_flow_is_told_apart_by_each_of_its_parts() -> None:
+def test_flow_id_depends_on_each_of_its_parts() -> None:
     base = ("webhook", 1, "dst_1", "acme")
-    others = [("webhook2", 1, "dst_1", "acme"), ("webhook", 2, "dst_1", "acme")]
-    others += [
+    variants = [("webhook2", 1, "dst_1", "acme"), ("webhook", 2, "dst_1", "acme")]
+    variants += [
         ("webhook", 1, "dst_2", "acme"),
         ("webhook", 1, "dst_1", "acme2"),
         ("webhook", 1, "acme", "dst_1"),
     ]
-    assert len({identity.flow_of(*flow) for flow in (base, *others)}) == 6
+    assert len({identity.flow_of(*flow) for flow in (base, *variants)}) == 6

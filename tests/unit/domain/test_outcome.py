@@ -44,7 +44,7 @@ CONTRACT_CATEGORIES = {
 }
 
 
-def test_outcome_kinds_are_the_contracts() -> None:
+def test_outcome_kinds_match_the_contract() -> None:
     assert tuple(kind.value for kind in OutcomeKind) == KINDS
 
 
@@ -58,7 +58,7 @@ def test_categories_are_closed_and_never_renamed() -> None:
         Category("connection refused by 10.0.0.1")
 
 
-def test_numbers_that_are_stored() -> None:
+def test_stored_integer_enum_values_are_stable() -> None:
     assert {d.name: d.value for d in Disposition} == {
         "WAITING": 0,
         "LEASED": 1,
@@ -86,7 +86,7 @@ def test_numbers_that_are_stored() -> None:
     }
 
 
-def test_words_that_are_stored() -> None:
+def test_stored_string_enum_values_are_stable() -> None:
     assert [cause.value for cause in DeadLetterCause] == [
         "attempts_exhausted",
         "age_exhausted",
@@ -108,19 +108,19 @@ def test_words_that_are_stored() -> None:
     ]
 
 
-def test_dispositions_show_and_end_as_the_contract_says() -> None:
+def test_disposition_labels_and_terminal_states_match_the_contract() -> None:
     assert [d.label for d in Disposition] == ["waiting", "leased", "delivered", "no_op", "dead", "cancelled"]
     assert [d for d in Disposition if not d.terminal] == [Disposition.WAITING, Disposition.LEASED]
 
 
-def test_flags_read_back_from_their_number_also_combined() -> None:
+def test_combined_flags_round_trip_through_int() -> None:
     flags = Flag.LATE | Flag.RECEIVER_DUPLICATE | Flag.CLOSED_IN_HANDLER
     assert Flag(int(flags)) == flags
     assert int(flags) == 19
     assert Flag.CONFIRMED not in flags
 
 
-def test_an_outcome_says_only_what_it_was_told() -> None:
+def test_outcome_has_empty_defaults_and_is_frozen() -> None:
     plain = Outcome(OutcomeKind.RETRYABLE, Category.DNS)
     assert dataclasses.asdict(plain) == {
         "kind": "retryable",
@@ -141,21 +141,21 @@ def test_an_outcome_says_only_what_it_was_told() -> None:
 
 
 @pytest.mark.promise("unknown-confirm")
-@pytest.mark.parametrize(("there", "means"), [(True, CONFIRMED), (1, CONFIRMED), (False, None), (0, None)])
-def test_a_confirm_function_says_yes_or_no_as_python_or_sqlite_does(there: object, means: Outcome | None) -> None:
-    assert confirmed(there) is means
+@pytest.mark.parametrize(("returned", "expected"), [(True, CONFIRMED), (1, CONFIRMED), (False, None), (0, None)])
+def test_confirm_result_accepts_booleans_and_zero_or_one(returned: object, expected: Outcome | None) -> None:
+    assert confirmed(returned) is expected
 
 
 @pytest.mark.promise("unknown-confirm")
-@pytest.mark.parametrize("there", [-1, 2, 200, 1.0, "", "no", (), [1]], ids=repr)
-def test_what_is_true_or_false_by_accident_is_no_answer(there: object) -> None:
+@pytest.mark.parametrize("returned", [-1, 2, 200, 1.0, "", "no", (), [1]], ids=repr)
+def test_confirm_result_rejects_other_truthy_and_falsy_values(returned: object) -> None:
     with pytest.raises(TypeError, match="True, False or None"):
-        confirmed(there)
+        confirmed(returned)
 
 
-def test_the_named_outcomes() -> None:
-    named = (outcome.DELIVERED, outcome.NO_OP, outcome.WORKER_LOST, outcome.INTERRUPTED)
-    assert [(o.kind.value, o.category.value) for o in named] == [
+def test_outcome_constants_have_the_expected_kind_and_category() -> None:
+    constants = (outcome.DELIVERED, outcome.NO_OP, outcome.WORKER_LOST, outcome.INTERRUPTED)
+    assert [(o.kind.value, o.category.value) for o in constants] == [
         ("delivered", "ok"),
         ("no_op", "nothing_to_do"),
         ("unknown", "worker_lost"),
@@ -168,7 +168,7 @@ def test_o11_no_record_that_a_producer_makes_has_an_attempt_number() -> None:
         assert not set(record._fields) & {"attempt", "attempts", "generation", "fence", "disposition", "deadline_at"}
 
 
-def test_records_are_frozen_and_start_plain() -> None:
+def test_records_are_frozen_and_have_neutral_defaults() -> None:
     new = NewDelivery(b"d" * 16, "invoice", "acme", "", Policy(), b"h" * 32, b"{}")
     assert (new.envelope_version, new.delay_us, new.available_at, new.hold) == (1, 0, None, HoldReason.NONE)
     for record, name in (

@@ -65,13 +65,13 @@ def test_six_attempts_equal_jitter() -> None:
 
 
 @pytest.mark.promise("policy-age-bound")
-def test_half_a_minute_to_half_an_hour() -> None:
+def test_backoff_doubles_from_30_seconds_to_a_30_minute_cap() -> None:
     ceilings = [30, 60, 120, 240, 480, 960, 1800, 1800]
     assert [ISSUE_SIX_HOURS.max_delay(n) for n in range(1, 9)] == [s * SECOND for s in ceilings]
     assert sum(ISSUE_SIX_HOURS.max_delay(n) for n in range(1, 5)) < ISSUE_SIX_HOURS.max_age
 
 
-def test_the_defaults_are_what_they_say() -> None:
+def test_default_policy_is_the_job_policy_and_webhook_delays_are_at_least_a_second() -> None:
     """See also test_defaults_page.py."""
     assert Policy() == policies.JOBS, "who writes one field of a policy changes that one alone"
     webhooks = policies.WEBHOOKS
@@ -127,11 +127,11 @@ def test_ceilings_are_the_exponential(base: int, factor: float, cap: int, attemp
 
 
 @pytest.mark.parametrize("jitter", Jitter)
-def test_a_u_outside_its_range_is_brought_back(jitter: Jitter) -> None:
+def test_random_value_outside_the_unit_range_is_clamped(jitter: Jitter) -> None:
     policy = Policy(base=8 * SECOND, jitter=jitter)
-    for u, meant in ((float("nan"), 0.0), (-1.0, 0.0), (float("-inf"), 0.0), (7.5, 1.0), (float("inf"), 1.0)):
-        assert policy.delay(3, u) == policy.delay(3, meant)
-        assert policy.delay(3, u, MINUTE) == policy.delay(3, meant, MINUTE)
+    for u, clamped in ((float("nan"), 0.0), (-1.0, 0.0), (float("-inf"), 0.0), (7.5, 1.0), (float("inf"), 1.0)):
+        assert policy.delay(3, u) == policy.delay(3, clamped)
+        assert policy.delay(3, u, MINUTE) == policy.delay(3, clamped, MINUTE)
 
 
 def test_jitter_spreads_as_named() -> None:
@@ -164,22 +164,22 @@ def test_o09_slow_growth_and_small_bases_stay_capped() -> None:
 
 
 def per_second(policy: Policy, attempt: int, retry_after: int | None = None) -> Counter[int]:
-    source = random.Random(480)
-    return Counter(policy.delay(attempt, source.random(), retry_after) // SECOND for _ in range(1000))
+    rng = random.Random(480)
+    return Counter(policy.delay(attempt, rng.random(), retry_after) // SECOND for _ in range(1000))
 
 
 @pytest.mark.promise("policy-bounds")
-@pytest.mark.parametrize(("jitter", "most"), [(Jitter.FULL, 0.10), (Jitter.EQUAL, 0.17)])
-def test_o10_no_second_gets_more_than_its_share(jitter: Jitter, most: float) -> None:
+@pytest.mark.parametrize(("jitter", "max_share"), [(Jitter.FULL, 0.10), (Jitter.EQUAL, 0.17)])
+def test_o10_jitter_spreads_retries_evenly_over_seconds(jitter: Jitter, max_share: float) -> None:
     policy = Policy(base=SECOND, cap=15 * MINUTE, jitter=jitter)
     seconds = per_second(policy, attempt=5)
     assert policy.max_delay(5) == 16 * SECOND
-    assert max(seconds.values()) <= most * 1000
+    assert max(seconds.values()) <= max_share * 1000
     assert max(seconds) == 15
     assert len(seconds) == (16 if jitter is Jitter.FULL else 8)
 
 
-def test_o10_deliveries_told_to_come_back_at_one_instant_do_not() -> None:
+def test_o10_retries_with_the_same_retry_after_are_spread_out() -> None:
     for jitter in (Jitter.FULL, Jitter.EQUAL):
         seconds = per_second(Policy(jitter=jitter), attempt=5, retry_after=30 * SECOND)
         assert min(seconds) == 30, "never before what was asked"
@@ -199,20 +199,20 @@ def test_retry_after_is_a_floor_with_jitter_on_top() -> None:
 
 @pytest.mark.promise("policy-retry-after-floor")
 @pytest.mark.parametrize("jitter", Jitter)
-@pytest.mark.parametrize("asked", [-5, 0, 1, SECOND])
-def test_retry_after_never_brings_a_retry_forward(jitter: Jitter, asked: int) -> None:
+@pytest.mark.parametrize("retry_after_us", [-5, 0, 1, SECOND])
+def test_retry_after_never_brings_a_retry_forward(jitter: Jitter, retry_after_us: int) -> None:
     policy = Policy(base=5 * MINUTE, jitter=jitter)
     for u in (0.0, 0.3, 0.99):
-        assert policy.delay(1, u, asked) >= policy.delay(1, u)
+        assert policy.delay(1, u, retry_after_us) >= policy.delay(1, u)
 
 
 @pytest.mark.promise("policy-retry-after-floor")
-@pytest.mark.parametrize("asked", [9_999_999_999 * SECOND, 10**20 * SECOND, 10**400])
-def test_o05_a_huge_retry_after_is_clamped(asked: int) -> None:
+@pytest.mark.parametrize("retry_after_us", [9_999_999_999 * SECOND, 10**20 * SECOND, 10**400])
+def test_o05_a_huge_retry_after_is_clamped(retry_after_us: int) -> None:
     policy = Policy(base=SECOND, cap=MINUTE, retry_after_cap=2 * HOUR, jitter=Jitter.FULL)
-    assert policy.delay(1, 0.0, asked) == 2 * HOUR
-    assert policy.delay(30, 0.5, asked) == 2 * HOUR + 30 * SECOND
-    assert replace(policy, retry_after_cap=0).delay(1, 0.5, asked) == SECOND // 2
+    assert policy.delay(1, 0.0, retry_after_us) == 2 * HOUR
+    assert policy.delay(30, 0.5, retry_after_us) == 2 * HOUR + 30 * SECOND
+    assert replace(policy, retry_after_cap=0).delay(1, 0.5, retry_after_us) == SECOND // 2
 
 
 @pytest.mark.promise("policy-retry-after-floor")
@@ -269,7 +269,7 @@ def test_retry_after_bounds(policy: Policy, attempt: int, u: float, asked: int) 
         ("on_unknown", True),
     ],
 )
-def test_values_that_make_no_policy(field: str, value: Any) -> None:
+def test_invalid_policy_values_are_refused(field: str, value: Any) -> None:
     with pytest.raises(ConfigError) as caught:
         Policy(**{field: value})
     assert caught.value.param in (field, "cap" if field == "floor" else field)
@@ -288,7 +288,7 @@ def test_the_extremes_that_are_allowed() -> None:
 @pytest.mark.promise("policy-times")
 @pytest.mark.parametrize("field", ["max_age", "base", "cap", "floor", "retry_after_cap"])
 @pytest.mark.parametrize("time", ["5m", "300s", "300", timedelta(minutes=5), 5 * MINUTE], ids=repr)
-def test_times_read_as_everywhere(field: str, time: Any) -> None:
+def test_duration_fields_accept_text_timedelta_and_microseconds(field: str, time: Any) -> None:
     policy = Policy(**{field: time})
     assert getattr(policy, field) == 5 * MINUTE
     plain = Policy(**{field: 5 * MINUTE})
@@ -323,11 +323,11 @@ def test_units_can_be_imported_from_where_0_3_0_had_them() -> None:
     assert (policies.SECOND, policies.MINUTE, policies.HOUR, policies.DAY) == (SECOND, MINUTE, HOUR, DAY)
 
 
-def test_what_a_policy_has_can_be_handed_on() -> None:
+def test_policy_durations_can_be_reused_without_a_warning() -> None:
     """Nobody means these as seconds, though they are numbers that people write for seconds."""
-    odd = Policy(max_age="90ms", base="5us", cap=timedelta(microseconds=1800))
-    assert replace(odd, max_attempts=odd.max_attempts) == Policy.from_spec(odd.spec()) == odd
-    assert Policy(base=odd.base, cap=odd.cap, max_age=odd.max_age) == odd
+    tiny = Policy(max_age="90ms", base="5us", cap=timedelta(microseconds=1800))
+    assert replace(tiny, max_attempts=tiny.max_attempts) == Policy.from_spec(tiny.spec()) == tiny
+    assert Policy(base=tiny.base, cap=tiny.cap, max_age=tiny.max_age) == tiny
 
 
 # ---- the stored form --------------------------------------------------------------------------
@@ -360,20 +360,20 @@ def test_golden_spec_and_version() -> None:
 @settings(deadline=None)
 @given(any_policy())
 def test_spec_round_trip(policy: Policy) -> None:
-    again = Policy.from_spec(policy.spec())
-    assert again == policy
-    assert again.spec() == policy.spec()
-    assert again.version == policy.version
+    restored = Policy.from_spec(policy.spec())
+    assert restored == policy
+    assert restored.spec() == policy.spec()
+    assert restored.version == policy.version
     assert 0 <= policy.version < 2**63
-    assert isinstance(again.jitter, Jitter)
-    assert isinstance(again.on_unknown, OnUnknown)
+    assert isinstance(restored.jitter, Jitter)
+    assert isinstance(restored.on_unknown, OnUnknown)
 
 
 def test_equal_policies_have_equal_versions() -> None:
-    words: Any = {"jitter": "equal", "on_unknown": "retry"}
-    for other in (Policy(factor=2), Policy(factor=2.0), Policy(**words)):
-        assert other == Policy()
-        assert other.version == Policy().version
+    text_fields: Any = {"jitter": "equal", "on_unknown": "retry"}
+    for equivalent in (Policy(factor=2), Policy(factor=2.0), Policy(**text_fields)):
+        assert equivalent == Policy()
+        assert equivalent.version == Policy().version
 
 
 def test_every_field_counts_in_the_version() -> None:

@@ -17,7 +17,7 @@ DOMAIN = Path(redrive.domain.__file__).parent
 FILES = sorted(DOMAIN.rglob("*.py"))
 NAMES = {path.name for path in FILES}
 
-WHOLE = {
+ALLOWED_MODULES = {
     "__future__",
     "codecs",
     "collections.abc",
@@ -30,8 +30,8 @@ WHOLE = {
     "math",
     "re",
 }
-WHOLE |= {"typing"}
-PARTS = {
+ALLOWED_MODULES |= {"typing"}
+ALLOWED_NAMES = {
     "base64": {"b64decode", "b64encode"},
     "bisect": {"bisect_right"},
     "datetime": {"UTC", "date", "datetime", "time", "timedelta", "timezone", "tzinfo"},
@@ -58,19 +58,19 @@ IMPURE_METHODS = {"now", "today", "utcnow", "uuid1", "uuid4", "fromtimestamp", "
 
 def imports(tree: ast.AST) -> list[tuple[str, str]]:
     """(module, name) for each thing imported, anywhere in the file; ``*`` for a whole module."""
-    found = []
+    imported = []
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):
-            found += [(alias.name, "*") for alias in node.names]
+            imported += [(alias.name, "*") for alias in node.names]
         elif isinstance(node, ast.ImportFrom):
             module = "." * node.level + (node.module or "")
-            found += [(module, alias.name) for alias in node.names]
-    return found
+            imported += [(module, alias.name) for alias in node.names]
+    return imported
 
 
 def allowed(module: str, name: str) -> bool:
-    inside = module == "redrive.errors" or module == "redrive.domain" or module.startswith("redrive.domain.")
-    return inside or module in WHOLE or name in PARTS.get(module, set())
+    is_internal = module == "redrive.errors" or module == "redrive.domain" or module.startswith("redrive.domain.")
+    return is_internal or module in ALLOWED_MODULES or name in ALLOWED_NAMES.get(module, set())
 
 
 def impure_calls(tree: ast.AST) -> list[str]:
@@ -85,7 +85,7 @@ def impure_calls(tree: ast.AST) -> list[str]:
     return calls
 
 
-def test_there_is_a_domain_to_look_at() -> None:
+def test_domain_modules_are_found() -> None:
     assert {"identity.py", "policy.py", "decide.py", "envelope.py", "delivery.py", "outcome.py"} <= NAMES
 
 

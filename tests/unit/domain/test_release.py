@@ -17,8 +17,8 @@ from redrive.domain.release import HALT_SAMPLE, ReplayProgress, fails_too_often
         (0, 9, 10, False),
     ],
 )
-def test_a_share_of_failures_halts_once_enough_have_ended(
+def test_failure_ratio_halts_a_replay_once_enough_deliveries_ended(
     delivered: int, failed: int, canary: int, halts: bool
 ) -> None:
-    lately = ReplayProgress(1000, delivered + failed, 0, delivered, failed)
-    assert fails_too_often(lately, canary, halt_percent=10) is halts
+    progress = ReplayProgress(1000, delivered + failed, 0, delivered, failed)
+    assert fails_too_often(progress, canary, halt_percent=10) is halts

@@ -14,34 +14,34 @@ DUE = [NOW - 5 * MINUTE - n * HOUR for n in (30, 2, 1, 0)]
 """What an hourly schedule has missed, the first outside a window of a day."""
 
 
-def said(due: list[int] = DUE, catch_up: str = "latest", overlap: str = "buffer_one", **state: bool) -> list[str]:
+def decisions(due: list[int] = DUE, catch_up: str = "latest", overlap: str = "buffer_one", **state: bool) -> list[str]:
     schedule = Schedule("s", Every(HOUR), "job", catch_up=CatchUp(catch_up), overlap=Overlap(overlap))
-    found = decide_due_times(schedule, due, NOW, **state)
-    assert [at for at, _ in found] == due[: len(found)]
-    return [str(decision) for _, decision in found]
+    decided = decide_due_times(schedule, due, NOW, **state)
+    assert [at for at, _ in decided] == due[: len(decided)]
+    return [str(decision) for _, decision in decided]
 
 
 @pytest.mark.promise("schedule-catch-up")
-def test_what_was_missed() -> None:
+def test_catch_up_policy_decides_missed_runs() -> None:
     late = "outside_window"
-    assert said() == [late, "superseded", "superseded", "run"]
-    assert said(more=True) == [late, "superseded", "superseded", "superseded"]
-    assert said(catch_up="all", overlap="allow") == [late, "run", "run", "run"]
-    assert said(catch_up="all") == [late, "run"], "one after the other"
-    assert said(catch_up="skip") == [late] * 4
-    assert said([NOW - MINUTE], catch_up="skip") == ["run"], "a deploy is no miss"
-    assert said(paused=True) == ["paused"] * 4
+    assert decisions() == [late, "superseded", "superseded", "run"]
+    assert decisions(more=True) == [late, "superseded", "superseded", "superseded"]
+    assert decisions(catch_up="all", overlap="allow") == [late, "run", "run", "run"]
+    assert decisions(catch_up="all") == [late, "run"], "one after the other"
+    assert decisions(catch_up="skip") == [late] * 4
+    assert decisions([NOW - MINUTE], catch_up="skip") == ["run"], "a deploy is no miss"
+    assert decisions(paused=True) == ["paused"] * 4
 
 
 @pytest.mark.promise("schedule-overlap")
-def test_what_is_due_while_the_run_before_goes_on() -> None:
-    assert said(DUE[-1:], busy=True) == [], "it waits"
-    assert said(DUE[-2:], busy=True) == ["superseded"], "one at most waits: the latest"
-    assert said(DUE[-1:], overlap="skip", busy=True) == ["overlap_skipped"]
-    assert said(DUE[-1:], overlap="allow", busy=True) == ["run"]
+def test_overlap_policy_decides_runs_due_while_the_previous_run_is_active() -> None:
+    assert decisions(DUE[-1:], busy=True) == [], "it waits"
+    assert decisions(DUE[-2:], busy=True) == ["superseded"], "one at most waits: the latest"
+    assert decisions(DUE[-1:], overlap="skip", busy=True) == ["overlap_skipped"]
+    assert decisions(DUE[-1:], overlap="allow", busy=True) == ["run"]
 
 
-def test_jitter_moves_the_start_and_never_the_name() -> None:
+def test_jitter_shifts_the_start_time_but_not_the_run_name() -> None:
     spread = {}
     for jitter in (0, 10 * MINUTE, DAY):
         schedule = Schedule("s", Every(HOUR), "job", jitter_us=jitter)

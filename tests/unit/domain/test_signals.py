@@ -76,7 +76,7 @@ def test_retry_after_in_seconds_a_timedelta_or_text(
         timedelta.min,
     ],
 )
-def test_a_wait_that_makes_no_sense_is_refused_as_a_delay_is(after: Any) -> None:
+def test_invalid_retry_after_raises_the_same_error_as_an_invalid_delay(after: Any) -> None:
     with pytest.raises(InvalidInput) as caught:
         Retry(after=after)
     assert caught.value.param == "after"
@@ -92,15 +92,15 @@ def test_every_millisecond_of_a_minute_is_kept_exactly() -> None:
 
 @pytest.mark.promise("deferred-engine-only")
 @pytest.mark.parametrize("category", Category)
-def test_a_handler_can_claim_only_what_a_handler_can_know(category: Category) -> None:
-    known = category if category.value in ALLOWED else Category.REJECTED
-    assert Permanent(category).category is Permanent(category.value).category is known
+def test_permanent_maps_categories_not_allowed_for_handlers_to_rejected(category: Category) -> None:
+    expected = category if category.value in ALLOWED else Category.REJECTED
+    assert Permanent(category).category is Permanent(category.value).category is expected
     assert (f"``{category.value}``" in (Permanent.__doc__ or "")) is (category.value in ALLOWED)
 
 
 @pytest.mark.promise("job-permanent")
 @pytest.mark.parametrize(
-    ("given", "category", "reason"),
+    ("arguments", "category", "reason"),
     [
         ((), "rejected", ""),
         (("gone",), "gone", ""),
@@ -115,21 +115,23 @@ def test_a_handler_can_claim_only_what_a_handler_can_know(category: Category) ->
     ],
     ids=repr,
 )
-def test_permanent_is_permanent_whatever_it_is_given(given: tuple[Any, ...], category: str, reason: str) -> None:
-    made = Permanent(*given)
-    assert (made.category, made.reason) == (category, reason)
+def test_permanent_derives_category_and_reason_from_any_arguments(
+    arguments: tuple[Any, ...], category: str, reason: str
+) -> None:
+    signal = Permanent(*arguments)
+    assert (signal.category, signal.reason) == (category, reason)
 
 
 @pytest.mark.promise("earlier-programs")
-def test_what_tests_of_handlers_compare_reads_as_in_0_3_0() -> None:
-    assert [str(one) for one in (Retry(), Retry("5m"))] == ["retry"] * 2
-    assert [str(one) for one in (Permanent(), Permanent("gone"))] == ["permanent"] * 2
+def test_signal_strings_are_unchanged_since_0_3_0() -> None:
+    assert [str(signal) for signal in (Retry(), Retry("5m"))] == ["retry"] * 2
+    assert [str(signal) for signal in (Permanent(), Permanent("gone"))] == ["permanent"] * 2
     assert str(Permanent("no such address")) == "no such address"
 
 
-def test_signals_are_one_family_and_no_errors() -> None:
+def test_signals_share_a_base_class_and_are_not_redrive_errors() -> None:
     for signal in (Retry(), Permanent(), Unknown(), NoOp()):
         assert isinstance(signal, Signal)
         assert not isinstance(signal, RedriveError)
     kinds = (Retry, Permanent, Unknown, NoOp)
-    assert not any(issubclass(a, b) for a in kinds for b in kinds if a is not b)
+    assert not any(issubclass(kind, other_kind) for kind in kinds for other_kind in kinds if kind is not other_kind)

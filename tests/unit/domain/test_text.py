@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from redrive.domain.identity import delivery_id, look_alikes
 from redrive.domain.text import as_utf8
 
-SAVED = {
+BOMS = {
     "utf-8": codecs.BOM_UTF8,
     "utf-16-le": codecs.BOM_UTF16_LE,
     "utf-16-be": codecs.BOM_UTF16_BE,
@@ -21,19 +21,19 @@ SAVED = {
 
 
 @pytest.mark.promise("files-as-people-save-them")
-@given(st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0")), st.sampled_from(sorted(SAVED)))
-def test_a_marked_text_is_the_text(text: str, encoding: str) -> None:
-    assert as_utf8(SAVED[encoding] + text.encode(encoding)) == text.encode()
+@given(st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0")), st.sampled_from(sorted(BOMS)))
+def test_text_with_a_bom_is_converted_to_utf8(text: str, encoding: str) -> None:
+    assert as_utf8(BOMS[encoding] + text.encode(encoding)) == text.encode()
 
 
 @pytest.mark.parametrize("data", [b"", b"plain", b"\xff\xfeodd", b"\xff", "ä".encode("latin-1")])
-def test_what_has_no_mark_or_a_wrong_one_stays_as_it_is(data: bytes) -> None:
+def test_data_without_a_valid_bom_is_unchanged(data: bytes) -> None:
     assert as_utf8(data) == data
 
 
 @pytest.mark.promise("look-alike-keys-refused")
 @pytest.mark.parametrize(
-    ("key", "others"),
+    ("key", "similar_keys"),
     [
         ("666", [666]),
         (666, ["666"]),
@@ -45,6 +45,6 @@ def test_what_has_no_mark_or_a_wrong_one_stays_as_it_is(data: bytes) -> None:
         (("7", "8"), [("7", 8), (7, "8"), (7, 8)]),
     ],
 )
-def test_a_number_and_its_text_look_alike_and_are_different_work(key: object, others: list[object]) -> None:
-    assert look_alikes(key) == others
-    assert len({delivery_id("h", "t", one) for one in (key, *others)}) == 1 + len(others)
+def test_number_and_its_text_are_similar_keys_with_different_ids(key: object, similar_keys: list[object]) -> None:
+    assert look_alikes(key) == similar_keys
+    assert len({delivery_id("h", "t", candidate) for candidate in (key, *similar_keys)}) == 1 + len(similar_keys)

@@ -25,7 +25,7 @@ ZONES = {
 }
 """The first of five years for each."""
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-ONE = timedelta(minutes=1)
+ONE_MINUTE = timedelta(minutes=1)
 EXPRESSIONS: dict[str, Callable[[datetime], bool]] = {
     "* * * * *": lambda at: True,
     "*/30 * * * *": lambda at: at.minute % 30 == 0,
@@ -51,60 +51,62 @@ def us(at: datetime) -> int:
 
 def scan(zone: ZoneInfo, begin: int, end: int) -> dict[str, list[int]]:
     """What is due, by looking at what the clocks say at every minute: the definition, written down."""
-    found: dict[str, list[int]] = {text: [] for text in EXPRESSIONS}
-    asked = [("*" in (text[0], text.split()[1][0]), EXPRESSIONS[text], due) for text, due in found.items()]
-    was = wall_at(zone, begin - MINUTE)
+    due_times: dict[str, list[int]] = {text: [] for text in EXPRESSIONS}
+    matchers = [("*" in (text[0], text.split()[1][0]), EXPRESSIONS[text], due) for text, due in due_times.items()]
+    previous = wall_at(zone, begin - MINUTE)
     for at in range(begin, end, MINUTE):
         now = wall_at(zone, at)
         wall = now.replace(tzinfo=None, fold=0)
-        steady = not now.fold and wall - was.replace(tzinfo=None, fold=0) == ONE
-        left_out = [] if steady else skipped(was, now)
-        for real_time, matches, due in asked:
+        steady = not now.fold and wall - previous.replace(tzinfo=None, fold=0) == ONE_MINUTE
+        skipped_minutes = [] if steady else skipped(previous, now)
+        for real_time, matches, due in matchers:
             if steady or real_time:
                 if matches(wall):
                     due.append(at)
-            elif (matches(wall) and not now.fold) or any(map(matches, left_out)):
+            elif (matches(wall) and not now.fold) or any(map(matches, skipped_minutes)):
                 due.append(at)
-        was = now
-    return found
+        previous = now
+    return due_times
 
 
 def wall_at(zone: ZoneInfo, at: int) -> datetime:
     return (EPOCH + timedelta(microseconds=at)).astimezone(zone)
 
 
-def skipped(was: datetime, now: datetime) -> list[datetime]:
+def skipped(previous: datetime, now: datetime) -> list[datetime]:
     """The minutes that the clocks left out; none of a date that a zone left out as a whole."""
     wall = now.replace(tzinfo=None, fold=0)
-    jump = (wall - was.replace(tzinfo=None, fold=0)) // ONE
-    return [wall - n * ONE for n in range(1, jump)] if jump < 1440 else []
+    jump = (wall - previous.replace(tzinfo=None, fold=0)) // ONE_MINUTE
+    return [wall - n * ONE_MINUTE for n in range(1, jump)] if jump < 1440 else []
 
 
-def agree(name: str, begin: int, end: int) -> None:
+def assert_matches_scan(name: str, begin: int, end: int) -> None:
     zone = ZoneInfo(name)
     for text, expected in scan(zone, begin, end).items():
         due = list(takewhile(lambda at: at < end, Cron(text, zone).after(begin - 1)))
         assert due == expected, (name, text)
 
 
-def changes(name: str) -> list[int]:
+def clock_change_days(name: str) -> list[int]:
     """The days on which a zone's clocks change in its five years."""
     zone, first = ZoneInfo(name), datetime(ZONES[name], 1, 1, tzinfo=UTC)
     days = [first + timedelta(days=n) for n in range(5 * 365 + 1)]
     offsets = [day.astimezone(zone).utcoffset() for day in days]
-    return [us(day) for day, here, after in zip(days, offsets, offsets[1:], strict=False) if here != after]
+    return [
+        us(day) for day, offset, next_offset in zip(days, offsets, offsets[1:], strict=False) if offset != next_offset
+    ]
 
 
 @pytest.mark.promise("schedule-clock-changes")
 @pytest.mark.parametrize("name", ZONES)
 @pytest.mark.full_except("America/New_York")
-def test_due_times_agree_with_a_scan_of_the_minutes_around_each_change_of_the_clocks(name: str) -> None:
-    found = changes(name)
-    assert len(found) == {"UTC": 0, "Pacific/Apia": 8}.get(name, 10)
-    for day in found:
-        agree(name, day - DAY, day + 2 * DAY)
+def test_due_times_match_a_minute_scan_around_each_clock_change(name: str) -> None:
+    change_days = clock_change_days(name)
+    assert len(change_days) == {"UTC": 0, "Pacific/Apia": 8}.get(name, 10)
+    for day in change_days:
+        assert_matches_scan(name, day - DAY, day + 2 * DAY)
     start = us(datetime(ZONES[name], 2, 20, tzinfo=UTC))
-    agree(name, start, start + 10 * DAY)
+    assert_matches_scan(name, start, start + 10 * DAY)
 
 
 @pytest.mark.full
@@ -112,30 +114,32 @@ def test_due_times_agree_with_a_scan_of_the_minutes_around_each_change_of_the_cl
 @pytest.mark.parametrize("name", ZONES)
 def test_due_times_agree_with_a_scan_of_every_minute_of_five_years(name: str) -> None:
     year = ZONES[name]
-    agree(name, us(datetime(year, 1, 1, tzinfo=UTC)), us(datetime(year + 5, 1, 1, tzinfo=UTC)))
+    assert_matches_scan(name, us(datetime(year, 1, 1, tzinfo=UTC)), us(datetime(year + 5, 1, 1, tzinfo=UTC)))
 
 
-def first(text: str, after: str, count: int = 1, zone: str = "UTC") -> list[str]:
+def next_due_times(text: str, after: str, count: int = 1, zone: str = "UTC") -> list[str]:
     due = Cron(text, ZoneInfo(zone)).after(us(datetime.fromisoformat(after)))
     return [(EPOCH + timedelta(microseconds=at)).astimezone(ZoneInfo(zone)).isoformat() for at in islice(due, count)]
 
 
 def test_o13_a_time_that_the_clocks_jump_over_runs_right_after_the_jump() -> None:
-    assert first("30 2 * * *", "2026-03-07T12:00Z", 2, "America/New_York") == [
+    assert next_due_times("30 2 * * *", "2026-03-07T12:00Z", 2, "America/New_York") == [
         "2026-03-08T03:00:00-04:00",
         "2026-03-09T02:30:00-04:00",
     ]
-    assert first("0 0 * * *", "2026-09-05T12:00Z", 1, "America/Santiago") == ["2026-09-06T01:00:00-03:00"]
-    assert first("30 23 * * SAT", "2027-03-27T12:00Z", 2, "America/Nuuk") == [
+    assert next_due_times("0 0 * * *", "2026-09-05T12:00Z", 1, "America/Santiago") == ["2026-09-06T01:00:00-03:00"]
+    assert next_due_times("30 23 * * SAT", "2027-03-27T12:00Z", 2, "America/Nuuk") == [
         "2027-03-28T00:00:00-01:00",
         "2027-04-03T23:30:00-01:00",
     ]
 
 
 def test_o15_o17_leap_days_and_last_days() -> None:
-    assert first("0 0 29 2 *", "2096-03-01T00:00Z") == ["2104-02-29T00:00:00+00:00"]
-    assert first("0 0 29 2 */7", "2088-03-01T00:00Z") == ["2128-02-29T00:00:00+00:00"], "the next that is a Sunday"
-    assert [at[:10] for at in first("0 0 L * *", "2015-09-30T12:00Z", 5)] == [
+    assert next_due_times("0 0 29 2 *", "2096-03-01T00:00Z") == ["2104-02-29T00:00:00+00:00"]
+    assert next_due_times("0 0 29 2 */7", "2088-03-01T00:00Z") == ["2128-02-29T00:00:00+00:00"], (
+        "the next that is a Sunday"
+    )
+    assert [at[:10] for at in next_due_times("0 0 L * *", "2015-09-30T12:00Z", 5)] == [
         "2015-10-31",
         "2015-11-30",
         "2015-12-31",
@@ -144,12 +148,12 @@ def test_o15_o17_leap_days_and_last_days() -> None:
     ]
 
 
-def test_o16_every_way_to_say_a_day_of_the_week() -> None:
-    week = first("0 0 * * *", "2026-08-20T12:00Z", 7)
+def test_o16_all_day_of_week_notations_are_equivalent() -> None:
+    week = next_due_times("0 0 * * *", "2026-08-20T12:00Z", 7)
     for text in ("MON-SUN", "SUN-SAT", "0-6", "1-7", "*", "MON-FRI,6,7"):
-        assert first(f"0 0 * * {text}", "2026-08-20T12:00Z", 7) == week, text
-    assert first("0 0 * * 0", "2026-08-20T12:00Z", 3) == first("0 0 * * 7", "2026-08-20T12:00Z", 3)
-    assert first("0 0 * * sat-sun", "2026-08-20T12:00Z", 2) == [
+        assert next_due_times(f"0 0 * * {text}", "2026-08-20T12:00Z", 7) == week, text
+    assert next_due_times("0 0 * * 0", "2026-08-20T12:00Z", 3) == next_due_times("0 0 * * 7", "2026-08-20T12:00Z", 3)
+    assert next_due_times("0 0 * * sat-sun", "2026-08-20T12:00Z", 2) == [
         "2026-08-22T00:00:00+00:00",
         "2026-08-23T00:00:00+00:00",
     ]
@@ -163,12 +167,12 @@ def test_o16_every_way_to_say_a_day_of_the_week() -> None:
      "1,,2 * * * *", "-1 * * * *", "*-5 * * * *", "? 0 * * *", "MON 0 * * *", "0 0 * * MON#0", "0 0 * * MON#6",
      "0 0 * * 8L", "0 0 * * 1-5#2", "0 0 1#1 * *", "0 0 */31 * MON#2"],
 )  # fmt: skip
-def test_what_is_never_due_or_not_understood_is_refused(text: str) -> None:
+def test_invalid_or_never_due_cron_expression_is_refused(text: str) -> None:
     with pytest.raises(InvalidInput):
         Cron(text)
 
 
-def test_intervals_are_counted_from_1970_whenever_one_begins_to_look() -> None:
+def test_intervals_are_aligned_to_the_unix_epoch() -> None:
     quarter = Every(15 * MINUTE)
     for after in (us(datetime(2026, 8, 21, 2, 0, tzinfo=UTC)), us(datetime(2026, 8, 21, 2, 14, 59, tzinfo=UTC))):
         assert list(islice(quarter.after(after), 2)) == [
@@ -180,9 +184,9 @@ def test_intervals_are_counted_from_1970_whenever_one_begins_to_look() -> None:
         "every 1h",
         "every 2d",
     ]
-    for wrong in (0, 9 * SECOND, 10 * SECOND + 1):
+    for invalid_us in (0, 9 * SECOND, 10 * SECOND + 1):
         with pytest.raises(InvalidInput):
-            Every(wrong)
+            Every(invalid_us)
 
 
 @pytest.mark.parametrize(
@@ -200,7 +204,7 @@ def test_intervals_are_counted_from_1970_whenever_one_begins_to_look() -> None:
 )
 def test_aliases_and_day_extensions(text: str, days: str) -> None:
     for form in (text, str(Cron(text))):
-        assert first(form, "2026-01-01T12:00Z", 3) == [f"{day}T00:00:00+00:00" for day in days.split()]
+        assert next_due_times(form, "2026-01-01T12:00Z", 3) == [f"{day}T00:00:00+00:00" for day in days.split()]
 
 
 def test_a_step_larger_than_its_field_logs_a_warning(caplog: pytest.LogCaptureFixture) -> None:

@@ -20,14 +20,16 @@ A = HttpEndpoint("http", "a.example", 80, guard=allow)
 B = HttpEndpoint("http", "b.example", 80, guard=allow)
 
 
-def make(total: int, each: int) -> Pools:
-    return Pools(asyncio.get_running_loop(), max_connections=total, max_per_endpoint=each, idle_s=3.0, max_age_s=9.0)
+def make_pools(total: int, per_endpoint: int) -> Pools:
+    return Pools(
+        asyncio.get_running_loop(), max_connections=total, max_per_endpoint=per_endpoint, idle_s=3.0, max_age_s=9.0
+    )
 
 
 @pytest.mark.promise("cancelled-sends-free-slots")
 def test_a_slot_that_is_granted_and_cancelled_in_one_turn_is_not_lost():
     async def main() -> None:
-        pools = make(1, 1)
+        pools = make_pools(1, 1)
         assert pools.take(pools.pool(A), fresh=False) is SLOT
         waiting = asyncio.create_task(pools.wait(pools.pool(A), fresh=False, until=pools.loop.time() + 60))
         await asyncio.sleep(0)
@@ -43,7 +45,7 @@ def test_a_slot_that_is_granted_and_cancelled_in_one_turn_is_not_lost():
 
 def test_a_connection_that_is_handed_over_and_cancelled_in_one_turn_is_idle_again():
     async def main() -> None:
-        pools = make(1, 1)
+        pools = make_pools(1, 1)
         pool = pools.pool(A)
         assert pools.take(pool, fresh=False) is SLOT
         ends = socket.socketpair()
@@ -69,7 +71,7 @@ def test_a_connection_that_is_handed_over_and_cancelled_in_one_turn_is_idle_agai
 
 def test_waiters_of_an_endpoint_are_served_in_order_and_nobody_overtakes():
     async def main() -> None:
-        pools = make(9, 1)
+        pools = make_pools(9, 1)
         assert pools.take(pools.pool(A), fresh=False) is SLOT
         order: list[int] = []
 
@@ -92,7 +94,7 @@ def test_waiters_of_an_endpoint_are_served_in_order_and_nobody_overtakes():
 
 def test_a_free_slot_goes_to_the_endpoint_that_has_fewest():
     async def main() -> None:
-        pools = make(2, 2)
+        pools = make_pools(2, 2)
         assert [pools.take(pools.pool(A), fresh=False) for _ in range(2)] == [SLOT, SLOT]
         until = pools.loop.time() + 60
         first = asyncio.create_task(pools.wait(pools.pool(A), fresh=False, until=until))
@@ -110,9 +112,9 @@ def test_a_free_slot_goes_to_the_endpoint_that_has_fewest():
     asyncio.run(main())
 
 
-def test_who_waits_too_long_gets_nothing_and_leaves_nothing():
+def test_timed_out_waiter_gets_no_slot_and_leaks_none():
     async def main() -> None:
-        pools = make(1, 1)
+        pools = make_pools(1, 1)
         assert pools.take(pools.pool(A), fresh=False) is SLOT
         assert await pools.wait(pools.pool(B), fresh=False, until=pools.loop.time() + 0.01) is None
         assert pools.taken == 1
@@ -123,12 +125,12 @@ def test_who_waits_too_long_gets_nothing_and_leaves_nothing():
     asyncio.run(main())
 
 
-def connection_of(pools: Pools, endpoint: HttpEndpoint, kept: list[socket.socket]) -> SenderConnection:
+def connection_of(pools: Pools, endpoint: HttpEndpoint, sockets: list[socket.socket]) -> SenderConnection:
     """One that holds a slot."""
     pool = pools.pool(endpoint)
     assert pools.take(pool, fresh=False) is SLOT
     ends = socket.socketpair()
-    kept += ends
+    sockets += ends
     connection = SenderConnection(pools, pool, ends[0], secure=False)
     connection.has_slot = True
     connection.max_age_at = pools.loop.time() + 60
@@ -136,34 +138,34 @@ def connection_of(pools: Pools, endpoint: HttpEndpoint, kept: list[socket.socket
 
 
 @pytest.mark.promise("pool-per-destination")
-def test_the_slot_of_an_idle_connection_that_is_closed_for_room_is_given_once():
+def test_slot_of_an_evicted_idle_connection_is_granted_once():
     async def main() -> None:
-        pools, kept = make(2, 2), []
-        idle = connection_of(pools, A, kept)
-        connection_of(pools, A, kept)
+        pools, sockets = make_pools(2, 2), []
+        idle = connection_of(pools, A, sockets)
+        connection_of(pools, A, sockets)
         pools.release(idle)
         waiting = asyncio.create_task(pools.wait(pools.pool(B), fresh=False, until=pools.loop.time() + 60))
         await asyncio.sleep(0)
         assert pools.take(pools.pool(A), fresh=True) is None, "who waited has it"
         assert await waiting is SLOT
         assert pools.taken == 2
-        for end in kept:
+        for end in sockets:
             end.close()
 
     asyncio.run(main())
 
 
 @pytest.mark.promise("pool-per-destination")
-def test_an_endpoint_whose_only_connection_makes_room_for_a_new_one_keeps_its_count():
+def test_replacing_the_only_connection_of_an_endpoint_keeps_its_slot_count():
     async def main() -> None:
-        pools, kept = make(9, 1), []
-        pools.release(connection_of(pools, A, kept))
+        pools, sockets = make_pools(9, 1), []
+        pools.release(connection_of(pools, A, sockets))
         pool = pools.pool(A)
         assert pools.take(pool, fresh=True) is SLOT
         assert pools.pool(A) is pool
         pools.free(pool)
         assert (pool.taken, pools.taken) == (0, 0)
-        for end in kept:
+        for end in sockets:
             end.close()
 
     asyncio.run(main())

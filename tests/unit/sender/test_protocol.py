@@ -86,7 +86,7 @@ class Rig:
             end.close()
 
 
-def see(pieces: Iterable[bytes], *, end: bool = True, **limits: int) -> tuple[Observation, bool]:
+def observe(pieces: Iterable[bytes], *, end: bool = True, **limits: int) -> tuple[Observation, bool]:
     """What is observed when ``pieces`` arrive (and then EOF), and whether the connection can be reused."""
 
     async def main() -> tuple[Observation, bool]:
@@ -105,7 +105,7 @@ def see(pieces: Iterable[bytes], *, end: bool = True, **limits: int) -> tuple[Ob
     return asyncio.run(main())
 
 
-def cuts(data: bytes) -> Iterator[list[bytes]]:
+def segmentations(data: bytes) -> Iterator[list[bytes]]:
     """``data`` whole, byte by byte, and in two at every place."""
     yield [data]
     yield [data[at : at + 1] for at in range(len(data))]
@@ -202,34 +202,34 @@ GOOD = [
 @pytest.mark.parametrize(
     ("data", "status", "body", "truncated", "reusable"), [case[1:] for case in GOOD], ids=[c[0] for c in GOOD]
 )
-def test_a_whole_head_stands(data, status, body, truncated, reusable):
-    for pieces in cuts(data):
-        seen, reused = see(pieces)
-        assert isinstance(seen, Response), pieces
-        assert (seen.status, seen.body, seen.truncated) == (status, body, truncated), pieces
+def test_valid_response_is_parsed_under_any_segmentation(data, status, body, truncated, reusable):
+    for pieces in segmentations(data):
+        observation, reused = observe(pieces)
+        assert isinstance(observation, Response), pieces
+        assert (observation.status, observation.body, observation.truncated) == (status, body, truncated), pieces
         if reusable is False:
             assert not reused, pieces
-        assert (b"set-cookie", b"z") not in seen.headers  # a trailer is no header
+        assert (b"set-cookie", b"z") not in observation.headers  # a trailer is no header
     # Which cuts a reuse survives is ours to choose, but the plain ones must.
     if reusable:
-        assert see([data])[1]
-        assert see([data[:-1], data[-1:]])[1] or data.endswith(b"\r\n")
+        assert observe([data])[1]
+        assert observe([data[:-1], data[-1:]])[1] or data.endswith(b"\r\n")
 
 
 @pytest.mark.parametrize("surplus", [b"\r\n", b"\n", b"x", b"H", b"HTTP/1.1 200 OK\r\n", OK, b"\0", b"\r\n\r\n" + OK])
 @pytest.mark.parametrize(
     "message", [OK, HEAD + b"Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n", b"HTTP/1.1 204 N\r\n\r\n"]
 )
-def test_surplus_bytes_cost_the_connection_and_not_the_response(message, surplus):
+def test_surplus_bytes_keep_the_response_but_prevent_reuse(message, surplus):
     for pieces in ([message + surplus], [message[:20], message[20:] + surplus]):
-        seen, reused = see(pieces)
-        assert isinstance(seen, Response)
-        assert not seen.truncated
-        assert seen.body in (b"ok", b"")
+        observation, reused = observe(pieces)
+        assert isinstance(observation, Response)
+        assert not observation.truncated
+        assert observation.body in (b"ok", b"")
         assert not reused
 
 
-ODD = [
+IRREGULAR = [
     # Two readers could differ on where the body ends, and not on the status.
     ("length and chunked", HEAD + b"Content-Length: 2\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"),
     ("chunked and length", HEAD + b"Transfer-Encoding: chunked\r\nContent-Length: 2\r\n\r\n0\r\n\r\n"),
@@ -275,32 +275,32 @@ ODD = [
 
 
 @pytest.mark.promise("http-parser", "outcome-on-headers")
-@pytest.mark.parametrize("data", [case[1] for case in ODD], ids=[case[0] for case in ODD])
-def test_an_odd_head_gives_its_status_and_costs_the_connection(data):
-    for pieces in cuts(data):
-        seen, reused = see(pieces, end=False)
-        assert isinstance(seen, Response), pieces
-        assert seen.status == 200
+@pytest.mark.parametrize("data", [case[1] for case in IRREGULAR], ids=[case[0] for case in IRREGULAR])
+def test_irregular_head_yields_its_status_but_prevents_reuse(data):
+    for pieces in segmentations(data):
+        observation, reused = observe(pieces, end=False)
+        assert isinstance(observation, Response), pieces
+        assert observation.status == 200
         assert not reused
 
 
 @pytest.mark.promise("http-parser", "outcome-on-headers")
 @pytest.mark.parametrize("after", [b"", b"0\r\n\r\n"])
 @pytest.mark.parametrize("status", [204, 304])
-def test_an_answer_without_a_body_ends_with_its_head_whatever_its_fields_say(status, after):
+def test_204_and_304_end_after_the_head_despite_transfer_encoding(status, after):
     data = b"HTTP/1.1 %d N\r\nTransfer-Encoding: chunked\r\nX: y\r\n\r\n" % status + after
-    for pieces in cuts(data):
-        seen, _ = see(pieces, end=False)
-        assert seen == Response(status, ((b"transfer-encoding", b"chunked"), (b"x", b"y")))
-    assert status == 304 or not see([data])[1]
+    for pieces in segmentations(data):
+        observation, _ = observe(pieces, end=False)
+        assert observation == Response(status, ((b"transfer-encoding", b"chunked"), (b"x", b"y")))
+    assert status == 304 or not observe([data])[1]
 
 
-def test_the_fields_of_an_odd_head_are_read_as_far_as_they_go():
+def test_headers_of_an_irregular_head_are_parsed_leniently():
     data = b"HTTP/1.1 503 Busy\n lost\nRetry-After : 7\nX: a\n\t b \nnone\n: none\nY:\n\nlater"
-    for pieces in cuts(data):
-        seen, _ = see(pieces, end=False)
-        assert isinstance(seen, Response)
-        assert (seen.status, seen.headers) == (503, ((b"retry-after", b"7"), (b"x", b"a b"), (b"y", b"")))
+    for pieces in segmentations(data):
+        observation, _ = observe(pieces, end=False)
+        assert isinstance(observation, Response)
+        assert (observation.status, observation.headers) == (503, ((b"retry-after", b"7"), (b"x", b"a b"), (b"y", b"")))
 
 
 MALFORMED = [
@@ -331,12 +331,12 @@ MALFORMED = [
 
 @pytest.mark.promise("http-parser")
 @pytest.mark.parametrize("data", [case[1] for case in MALFORMED], ids=[case[0] for case in MALFORMED])
-def test_what_has_no_final_status_of_http_1_is_malformed(data):
-    for pieces in cuts(data):
-        seen, reused = see(pieces, end=False)
-        assert isinstance(seen, TransportFailure), pieces
-        assert (seen.phase, seen.fault, seen.sent) == (Phase.HEAD, Fault.MALFORMED, True), pieces
-        assert seen.detail.replace("_", "").isalnum(), seen
+def test_response_without_a_final_http_1_status_is_malformed(data):
+    for pieces in segmentations(data):
+        observation, reused = observe(pieces, end=False)
+        assert isinstance(observation, TransportFailure), pieces
+        assert (observation.phase, observation.fault, observation.sent) == (Phase.HEAD, Fault.MALFORMED, True), pieces
+        assert observation.detail.replace("_", "").isalnum(), observation
         assert not reused
 
 
@@ -348,27 +348,27 @@ def test_a_head_may_be_as_large_as_the_cap_and_no_larger():
             data = HEAD + b"Content-Length: 2\r\nX: " + filler + b"\r\n\r\n"
             assert len(data) == size
             for pieces in ([data + b"ok"], [data, b"ok"], [data[:40], data[40:] + b"ok"]):
-                seen, _ = see(pieces, max_response_head=limit)
+                observation, _ = observe(pieces, max_response_head=limit)
                 if size <= limit:
-                    assert isinstance(seen, Response), (size, pieces)
+                    assert isinstance(observation, Response), (size, pieces)
                 else:
-                    assert seen == TransportFailure(Phase.HEAD, Fault.MALFORMED, True, "head_too_large"), (
+                    assert observation == TransportFailure(Phase.HEAD, Fault.MALFORMED, True, "head_too_large"), (
                         size,
                         pieces,
                     )
 
 
-def test_a_long_reason_counts():
+def test_reason_phrase_counts_towards_the_head_limit():
     data = b"HTTP/1.1 200 " + b"a" * 500 + b"\r\nContent-Length: 0\r\n\r\n"
-    assert isinstance(see([data], max_response_head=len(data))[0], Response)
-    seen, _ = see([data], max_response_head=len(data) - 1)
-    assert seen == TransportFailure(Phase.HEAD, Fault.MALFORMED, True, "head_too_large")
+    assert isinstance(observe([data], max_response_head=len(data))[0], Response)
+    observation, _ = observe([data], max_response_head=len(data) - 1)
+    assert observation == TransportFailure(Phase.HEAD, Fault.MALFORMED, True, "head_too_large")
 
 
 def test_a_head_without_an_end_stops_at_the_cap():
     pieces = [HEAD] + [b"X: " + b"a" * 100 + b"\r\n"] * 1_000
-    seen, _ = see(pieces, max_response_head=2_000)
-    assert seen == TransportFailure(Phase.HEAD, Fault.MALFORMED, True, "head_too_large")
+    observation, _ = observe(pieces, max_response_head=2_000)
+    assert observation == TransportFailure(Phase.HEAD, Fault.MALFORMED, True, "head_too_large")
 
 
 @pytest.mark.promise("body-cap")
@@ -381,10 +381,10 @@ def test_a_body_is_cut_at_the_cap(size):
         HEAD + b"Transfer-Encoding: chunked\r\n\r\n%x\r\n%b\r\n0\r\n\r\n" % (size, body),
     ]
     for data in shapes:
-        for pieces in cuts(data):
-            seen, reused = see(pieces, max_response_body=10)
-            assert isinstance(seen, Response)
-            assert (seen.body, seen.truncated) == (body[:10], size > 10), pieces
+        for pieces in segmentations(data):
+            observation, reused = observe(pieces, max_response_body=10)
+            assert isinstance(observation, Response)
+            assert (observation.body, observation.truncated) == (body[:10], size > 10), pieces
             assert not (reused and size > 10)
 
 
@@ -393,9 +393,9 @@ def test_endless_trailers_and_extensions_stop():
     start = HEAD + b"Transfer-Encoding: chunked\r\n\r\n0\r\n"
     for filler in (b"X: " + b"a" * 1_000 + b"\r\n", b"Y: " + b"b" * 4_000 + b"\r\n"):
         pieces = [start] + [filler] * 10_000
-        seen, _ = see(pieces, end=False, max_response_body=10)
-        assert isinstance(seen, Response)
-        assert seen.truncated
+        observation, _ = observe(pieces, end=False, max_response_body=10)
+        assert isinstance(observation, Response)
+        assert observation.truncated
 
 
 @pytest.mark.parametrize(
@@ -409,9 +409,9 @@ def test_endless_trailers_and_extensions_stop():
         (b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 2", Phase.HEAD),
     ],
 )
-def test_an_end_before_the_head_is_whole_is_lost_and_sent(data, phase):
-    seen, _ = see([data] if data else [])
-    assert seen == TransportFailure(phase, Fault.LOST, True, "eof")
+def test_eof_before_a_complete_head_is_a_lost_connection_after_sending(data, phase):
+    observation, _ = observe([data] if data else [])
+    assert observation == TransportFailure(phase, Fault.LOST, True, "eof")
 
 
 def run_rig(test) -> None:  # type: ignore[no-untyped-def]
@@ -426,10 +426,10 @@ def run_rig(test) -> None:  # type: ignore[no-untyped-def]
 
 
 @pytest.mark.promise("http-parser")
-def test_an_interim_response_of_its_own_segment_costs_no_reuse():
-    seen, reused = see([b"HTTP/1.1 100 Continue\r\n\r\n", OK])
-    assert isinstance(seen, Response)
-    assert seen.headers == ((b"content-length", b"2"),)
+def test_interim_response_in_its_own_segment_allows_reuse():
+    observation, reused = observe([b"HTTP/1.1 100 Continue\r\n\r\n", OK])
+    assert isinstance(observation, Response)
+    assert observation.headers == ((b"content-length", b"2"),)
     assert reused
 
 
@@ -443,7 +443,7 @@ def test_bytes_on_an_idle_connection_end_it():
     run_rig(test)
 
 
-def test_a_known_head_gives_the_same_response_again():
+def test_cached_head_gives_the_same_response():
     def test(rig: Rig) -> None:
         heads = 0
 
@@ -472,7 +472,7 @@ def test_a_known_head_gives_the_same_response_again():
 
 
 @pytest.mark.parametrize("length", [1, 2, 30, 40, 5000])
-def test_a_304_that_names_a_length_is_not_taken_for_what_follows(length):
+def test_304_with_content_length_is_not_confused_with_the_next_response(length):
     """Its head must never be remembered short of the body it does not have."""
 
     def test(rig: Rig) -> None:
@@ -492,7 +492,7 @@ def test_a_304_that_names_a_length_is_not_taken_for_what_follows(length):
     run_rig(test)
 
 
-def test_a_known_head_does_not_excuse_a_lower_cap():
+def test_cached_head_still_respects_a_lower_body_limit():
     def test(rig: Rig) -> None:
         waiter = rig.start()
         rig.connection.data_received(OK)
@@ -506,7 +506,7 @@ def test_a_known_head_does_not_excuse_a_lower_cap():
     run_rig(test)
 
 
-def test_an_answer_before_the_request_has_left_stands_and_ends_the_connection():
+def test_response_before_the_request_is_sent_is_kept_and_closes_the_connection():
     def test(rig: Rig) -> None:
         rig.transport.unsent = 1
         waiter = rig.start()
@@ -520,7 +520,7 @@ def test_an_answer_before_the_request_has_left_stands_and_ends_the_connection():
 
 @pytest.mark.promise("deadlines-each")
 @pytest.mark.parametrize(("times", "expected"), [((5.0, 9.0), "first_byte"), ((9.0, 5.0), "total")])
-def test_the_deadline_names_itself(times, expected):
+def test_timeout_failure_names_the_expired_deadline(times, expected):
     def test(rig: Rig) -> None:
         waiter = rig.connection.exchange(rig.request, times[0] - 15.0, times[1])
         assert rig.connection.deadline == 5.0
@@ -571,18 +571,18 @@ PIECES = [
 @settings(max_examples=300, deadline=None)
 @given(st.lists(st.sampled_from(PIECES) | st.binary(max_size=8), max_size=12), st.booleans())
 @pytest.mark.full
-def test_anything_at_all_ends_in_one_observation(pieces, start_well):
+def test_arbitrary_bytes_give_the_same_observation_under_any_segmentation(pieces, start_well):
     pieces = [piece for piece in pieces if piece]
     if start_well:
         pieces = [b"HTTP/1.1 ", b"200 OK\r\n", *pieces]
-    seen, _ = see(pieces)
-    whole, _ = see([b"".join(pieces)] if pieces else [])
-    assert type(seen) is type(whole)  # how it is cut changes nothing
-    if isinstance(seen, TransportFailure):
-        assert isinstance(whole, TransportFailure)
-        assert (seen.phase, seen.fault, seen.sent) == (whole.phase, whole.fault, True)
+    observation, _ = observe(pieces)
+    unsegmented, _ = observe([b"".join(pieces)] if pieces else [])
+    assert type(observation) is type(unsegmented)  # how it is cut changes nothing
+    if isinstance(observation, TransportFailure):
+        assert isinstance(unsegmented, TransportFailure)
+        assert (observation.phase, observation.fault, observation.sent) == (unsegmented.phase, unsegmented.fault, True)
     else:
-        assert isinstance(whole, Response)
-        assert (seen.status, seen.headers) == (whole.status, whole.headers)
-        assert seen.body == whole.body
-        assert seen.truncated == whole.truncated
+        assert isinstance(unsegmented, Response)
+        assert (observation.status, observation.headers) == (unsegmented.status, unsegmented.headers)
+        assert observation.body == unsegmented.body
+        assert observation.truncated == unsegmented.truncated

@@ -32,7 +32,7 @@ def test_the_host_header_names_the_port_only_where_it_is_not_the_default(scheme,
     assert b"\r\nHost: " + expected + b"\r\n" in request.wire()
 
 
-def test_the_wire_is_exactly_this():
+def test_request_is_serialized_byte_for_byte():
     body = b'{"\\u001B": 1.0, "b":\xc3\xa9}\n'
     request = Request(HTTP, b"/hook?a=%20b", [(b"Content-Type", b"application/json"), (b"X", b"")], body)
     assert request.wire() == (
@@ -41,13 +41,13 @@ def test_the_wire_is_exactly_this():
     )
 
 
-def test_a_caller_may_name_its_own_agent():
+def test_caller_can_override_the_user_agent():
     wire = Request(HTTP, b"/", [(b"User-agent", b"mine")], b"").wire()
     assert wire.lower().count(b"user-agent:") == 1
     assert b"User-agent: mine\r\n" in wire
 
 
-def test_fresh_says_close():
+def test_fresh_request_sends_connection_close():
     assert b"\r\nConnection: close\r\n" in Request(HTTP, b"/", [], b"", fresh=True).wire()
     assert b"connection:" not in Request(HTTP, b"/", [], b"").wire().lower()
 
@@ -73,7 +73,7 @@ def test_a_tab_and_high_bytes_pass_in_a_value():
 
 @pytest.mark.promise("bad-headers")
 @pytest.mark.parametrize("name", [b"", b"a b", b"a:", b"a\r\n", b"a\0", b" a", b"a ", b"\xc3\xa9", b"a\tb"])
-def test_a_name_is_a_token(name):
+def test_header_name_must_be_a_token(name):
     with pytest.raises(InvalidInput):
         Request(HTTP, b"/", [(name, b"x")], b"")
 
@@ -117,10 +117,10 @@ def test_timeouts_are_positive_and_finite(name, value):
 
 def test_endpoints_are_equal_exactly_when_every_term_is():
     base = ("https", "a.example", 443)
-    one, same = HttpEndpoint(*base, guard=allow), HttpEndpoint(*base, guard=allow)
-    assert one == same
-    assert hash(one) == hash(same)
-    others = [
+    endpoint, same = HttpEndpoint(*base, guard=allow), HttpEndpoint(*base, guard=allow)
+    assert endpoint == same
+    assert hash(endpoint) == hash(same)
+    variants = [
         HttpEndpoint("http", "a.example", 443, guard=allow),
         HttpEndpoint("https", "b.example", 443, guard=allow),
         HttpEndpoint("https", "a.example", 444, guard=allow),
@@ -130,7 +130,7 @@ def test_endpoints_are_equal_exactly_when_every_term_is():
         HttpEndpoint(*base, guard=allow, proxy=Proxy("p", 3128)),
         HttpEndpoint(*base, guard=allow, proxy=Proxy("p", 3128, b"Basic eA==")),
     ]
-    assert len({one, *others}) == 1 + len(others)
+    assert len({endpoint, *variants}) == 1 + len(variants)
 
 
 def test_nothing_secret_is_printed():

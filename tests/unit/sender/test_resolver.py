@@ -51,34 +51,34 @@ class Names:
         ("1.2.3.4.5", None),
     ],
 )
-def test_o67_odd_spellings_are_what_they_mean(host, address):
+def test_o67_unusual_ip_literals_are_normalized(host, address):
     assert literal_address(host) == address
 
 
 @pytest.mark.parametrize(
-    ("host", "asked"),
+    ("host", "queried_name"),
     [("a.example", "a.example."), ("a.example.", "a.example."), ("localhost", "localhost"), ("db", "db")],
 )
-def test_no_search_domain_is_tried_for_a_dotted_name(host, asked):
-    assert public_name(host) == asked
+def test_no_search_domain_is_tried_for_a_dotted_name(host, queried_name):
+    assert public_name(host) == queried_name
 
 
-def test_concurrent_askers_share_one_look_up():
+def test_concurrent_callers_share_one_lookup():
     async def main() -> None:
         names = Names("slow")
         resolver = SystemResolver(getaddrinfo=names)
-        asking = [asyncio.create_task(resolver.resolve("slow", 80)) for _ in range(50)]
+        lookups = [asyncio.create_task(resolver.resolve("slow", 80)) for _ in range(50)]
         await asyncio.sleep(0)
         names.release()
-        answers = await asyncio.gather(*asking)
-        assert answers == [["192.0.2.1"]] * 50
-        assert answers[0] is not answers[1]  # nobody can spoil another's list
+        results = await asyncio.gather(*lookups)
+        assert results == [["192.0.2.1"]] * 50
+        assert results[0] is not results[1]  # nobody can spoil another's list
         assert names.calls == ["slow"]
 
     asyncio.run(main())
 
 
-def test_a_black_hole_takes_two_threads_and_others_go_on():
+def test_hanging_lookup_uses_two_threads_and_does_not_block_other_hosts():
     async def main() -> None:
         names = Names("hole")
         resolver = SystemResolver(max_lookups=8, patience_s=0.0, getaddrinfo=names)
@@ -95,22 +95,22 @@ def test_a_black_hole_takes_two_threads_and_others_go_on():
     asyncio.run(main())
 
 
-def test_a_look_up_that_is_not_stale_has_no_second():
+def test_pending_lookup_is_not_repeated_until_it_is_stale():
     async def main() -> None:
         names = Names("slow")
         resolver = SystemResolver(patience_s=60.0, getaddrinfo=names)
-        one = asyncio.create_task(resolver.resolve("slow", 80))
+        first = asyncio.create_task(resolver.resolve("slow", 80))
         await asyncio.sleep(0.01)
-        two = asyncio.create_task(resolver.resolve("slow", 80))
+        second = asyncio.create_task(resolver.resolve("slow", 80))
         await asyncio.sleep(0.01)
         names.release()
-        await asyncio.gather(one, two)
+        await asyncio.gather(first, second)
         assert names.calls == ["slow"]
 
     asyncio.run(main())
 
 
-def test_look_ups_are_bounded_in_all():
+def test_total_concurrent_lookups_are_limited():
     async def main() -> None:
         names = Names("a", "b", "c")
         resolver = SystemResolver(max_lookups=2, getaddrinfo=names)
@@ -125,32 +125,32 @@ def test_look_ups_are_bounded_in_all():
     asyncio.run(main())
 
 
-def test_a_cancelled_asker_leaves_the_others_their_answer():
+def test_cancelling_one_caller_does_not_cancel_the_shared_lookup():
     async def main() -> None:
         names = Names("slow")
         resolver = SystemResolver(getaddrinfo=names)
-        one, two = (asyncio.create_task(resolver.resolve("slow", 80)) for _ in range(2))
+        first, second = (asyncio.create_task(resolver.resolve("slow", 80)) for _ in range(2))
         await asyncio.sleep(0)
-        one.cancel()
+        first.cancel()
         await asyncio.sleep(0)
         names.release()
-        assert await two == ["192.0.2.1"]
-        assert one.cancelled()
+        assert await second == ["192.0.2.1"]
+        assert first.cancelled()
 
     asyncio.run(main())
 
 
 @pytest.mark.parametrize("host", ["missing", "odd"])
-def test_what_cannot_be_found_is_an_error_for_each_asker(host):
+def test_failed_lookup_raises_for_every_caller(host):
     async def main() -> None:
         resolver = SystemResolver(getaddrinfo=Names())
         results = await asyncio.gather(*[resolver.resolve(host, 80) for _ in range(3)], return_exceptions=True)
-        assert [type(one) for one in results] == [socket.gaierror] * 3
+        assert [type(error) for error in results] == [socket.gaierror] * 3
 
     asyncio.run(main())
 
 
-def test_the_real_thing_knows_localhost():
-    answer = asyncio.run(SystemResolver().resolve("localhost", 80))
-    assert "127.0.0.1" in answer or "::1" in answer
-    assert len(answer) == len(set(answer))
+def test_system_resolver_resolves_localhost():
+    addresses = asyncio.run(SystemResolver().resolve("localhost", 80))
+    assert "127.0.0.1" in addresses or "::1" in addresses
+    assert len(addresses) == len(set(addresses))

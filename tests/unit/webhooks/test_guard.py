@@ -194,7 +194,7 @@ def test_carve_outs(row: str) -> None:
 
 @pytest.mark.promise("guard-table")
 @given(st.integers(0, 2**32 - 1))
-def test_every_ipv4_address_by_the_plain_definition(number: int) -> None:
+def test_every_ipv4_address_matches_the_reference_rules(number: int) -> None:
     address = ipaddress.IPv4Address(number)
     assert (PUBLIC.judge(address) is None) == (not in_any(address, IPV4_ROWS))
     # The same address behind every embedding is never easier to reach.
@@ -218,7 +218,7 @@ def test_every_ipv4_address_by_the_plain_definition(number: int) -> None:
         lambda row: st.integers(int(edges(row)[0].network_address), int(edges(row)[0].broadcast_address))
     )
 )
-def test_every_ipv6_address_by_the_plain_definition(number: int) -> None:
+def test_every_ipv6_address_matches_the_reference_rules(number: int) -> None:
     address = ipaddress.IPv6Address(number)
     if address in ipaddress.ip_network(NAT64):
         allowed = not in_any(ipaddress.IPv4Address(number & 0xFFFFFFFF), IPV4_ROWS)
@@ -239,7 +239,7 @@ def test_the_tables_hold_networks_only() -> None:
 
 
 @pytest.mark.promise("guard-ports-and-cidr")
-def test_opt_in_opens_exactly_what_it_says() -> None:
+def test_allowlist_permits_only_the_listed_networks() -> None:
     policy = AddressPolicy.build(["10.1.0.0/16", "127.0.0.1/32", "fd00:1::/64"])
     for address in (
         "10.1.0.0",
@@ -379,13 +379,13 @@ def test_local_receivers_by_opt_in() -> None:
 
 @pytest.mark.promise("guard-url-parsing")
 @pytest.mark.parametrize("text", ["2130706433", "0x7f000001", "0177.0.0.1", "127.1", "0"])
-def test_odd_spellings_are_judged_as_the_socket_address_they_become(text: str) -> None:
-    meant = socket.inet_ntoa(socket.inet_aton(text))
-    assert PUBLIC.judge(meant) is not None
+def test_unusual_ipv4_notations_resolve_to_refused_addresses(text: str) -> None:
+    address = socket.inet_ntoa(socket.inet_aton(text))
+    assert PUBLIC.judge(address) is not None
 
 
-def test_policies_are_values() -> None:
-    one = AddressPolicy.build(["10.0.0.0/8"])
-    assert one == AddressPolicy.build(["10.0.0.0/8"])
-    assert hash(one) == hash(AddressPolicy.build(["10.0.0.0/8"]))
-    assert one != PUBLIC
+def test_policies_compare_and_hash_by_value() -> None:
+    policy = AddressPolicy.build(["10.0.0.0/8"])
+    assert policy == AddressPolicy.build(["10.0.0.0/8"])
+    assert hash(policy) == hash(AddressPolicy.build(["10.0.0.0/8"]))
+    assert policy != PUBLIC

@@ -129,7 +129,7 @@ def test_every_header_that_the_sender_writes_is_reserved() -> None:
 
 
 @pytest.mark.parametrize("name", ["webhook-token", "Redrive-Shop", "proxy-x"])
-def test_names_that_a_later_release_may_write_are_refused_in_that_spelling_alone(name: str) -> None:
+def test_reserved_prefixes_are_refused_only_with_hyphens(name: str) -> None:
     with pytest.raises(InvalidInput, match="reserved"):
         check_headers({name: "env:X"})
     assert check_headers({name.replace("-", "_"): "env:X"})
@@ -216,29 +216,29 @@ def test_malformed_references_are_refused(value: str) -> None:
 
 
 def test_resolve_replaces_references_and_nothing_else() -> None:
-    seen: list[SecretRef] = []
+    resolved_refs: list[SecretRef] = []
 
     def resolve(ref: SecretRef) -> Secret:
-        seen.append(ref)
+        resolved_refs.append(ref)
         return Secret(b"Bearer t0ken")
 
     headers = check_headers({"X-Env": "prod", "Authorization": "env:TOKEN"})
     assert resolve_headers(headers, resolve) == [(b"X-Env", b"prod"), (b"Authorization", b"Bearer t0ken")]
-    assert seen == [SecretRef("env", "TOKEN")]
+    assert resolved_refs == [SecretRef("env", "TOKEN")]
 
 
 @pytest.mark.promise("bad-headers")
 @pytest.mark.parametrize(
     "raw", [b"a\r\nX-Injected: 1", b"a\n", b"a\x00", b" a", b"caf\xc3\xa9", b"x" * (MAX_VALUE + 1)]
 )
-def test_a_secret_that_is_no_header_value_is_our_fault(raw: bytes) -> None:
+def test_secret_that_is_not_a_valid_header_value_is_unavailable(raw: bytes) -> None:
     with pytest.raises(SecretUnavailable) as caught:
         resolve_headers((("Authorization", "env:TOKEN"),), lambda ref: Secret(raw))
     assert "env:TOKEN" in str(caught.value)
     assert "Injected" not in str(caught.value)
 
 
-def test_redact_takes_bytes_and_trusts_no_wire() -> None:
+def test_redact_masks_response_headers_that_look_like_references() -> None:
     assert redact([(b"Set-Cookie", b"env:LOOKS_LIKE_A_REFERENCE"), (b"server", b"nginx")]) == [
         ("Set-Cookie", MASK),
         ("server", "nginx"),

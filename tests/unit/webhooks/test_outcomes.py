@@ -20,11 +20,11 @@ S = 1_000_000
 D, R, P, U = OutcomeKind.DELIVERED, OutcomeKind.RETRYABLE, OutcomeKind.PERMANENT, OutcomeKind.UNKNOWN
 
 
-def seen(status: int, *headers: tuple[bytes, bytes], body: bytes = b"", truncated: bool = False) -> Response:
+def response(status: int, *headers: tuple[bytes, bytes], body: bytes = b"", truncated: bool = False) -> Response:
     return Response(status, headers, body, truncated)
 
 
-def want(status: int) -> tuple[OutcomeKind, Category]:
+def expected_outcome(status: int) -> tuple[OutcomeKind, Category]:
     """The facts page's table, written out again."""
     match status:
         case _ if 200 <= status <= 299:
@@ -53,35 +53,35 @@ def want(status: int) -> tuple[OutcomeKind, Category]:
 )
 @pytest.mark.parametrize("status", [*range(100, 600), -1, 0, 1, 99, 600, 699, 999, 10**9])
 def test_every_status(status: int) -> None:
-    got = TABLE.classify(seen(status), NOW_US)
-    kind, category = want(status)
-    assert got == Outcome(kind, category, status=status, disable_destination=status == 410)
+    outcome = TABLE.classify(response(status), NOW_US)
+    kind, category = expected_outcome(status)
+    assert outcome == Outcome(kind, category, status=status, disable_destination=status == 410)
 
 
 @pytest.mark.promise("unknown-after-write", "outcome-total", "outcome-table")
 @pytest.mark.parametrize(("phase", "fault", "sent"), list(product(Phase, Fault, (False, True))))
 def test_every_failure(phase: Phase, fault: Fault, sent: bool) -> None:
-    got = TABLE.classify(TransportFailure(phase, fault, sent, "ECONNRESET"), NOW_US)
-    assert got.status is None
-    assert got.retry_after_us is None
-    assert got.flags is Flag.NONE
+    outcome = TABLE.classify(TransportFailure(phase, fault, sent, "ECONNRESET"), NOW_US)
+    assert outcome.status is None
+    assert outcome.retry_after_us is None
+    assert outcome.flags is Flag.NONE
     if sent:
-        assert got.kind is U
-        assert got.category in (Category.TIMEOUT_SENT, Category.CONNECTION_LOST, Category.BAD_RESPONSE)
-        assert (got.category is Category.TIMEOUT_SENT) == (fault is Fault.TIMEOUT)
-        assert (got.category is Category.BAD_RESPONSE) == (fault is Fault.MALFORMED)
+        assert outcome.kind is U
+        assert outcome.category in (Category.TIMEOUT_SENT, Category.CONNECTION_LOST, Category.BAD_RESPONSE)
+        assert (outcome.category is Category.TIMEOUT_SENT) == (fault is Fault.TIMEOUT)
+        assert (outcome.category is Category.BAD_RESPONSE) == (fault is Fault.MALFORMED)
         return
     if fault is Fault.FORBIDDEN or phase is Phase.GUARD:
-        assert (got.kind, got.category) == (P, Category.FORBIDDEN_ADDRESS)
+        assert (outcome.kind, outcome.category) == (P, Category.FORBIDDEN_ADDRESS)
     elif fault is Fault.OURS:
-        assert (got.kind, got.category) == (OutcomeKind.DEFERRED, Category.OWN_FAULT)
+        assert (outcome.kind, outcome.category) == (OutcomeKind.DEFERRED, Category.OWN_FAULT)
     elif fault is Fault.CERTIFICATE:
-        assert (got.kind, got.category) == (P, Category.TLS)
+        assert (outcome.kind, outcome.category) == (P, Category.TLS)
     elif fault is Fault.TIMEOUT:
-        assert (got.kind, got.category) == (R, Category.TIMEOUT_UNSENT)
+        assert (outcome.kind, outcome.category) == (R, Category.TIMEOUT_UNSENT)
     else:
         names = {Phase.DNS: "dns", Phase.PROXY: "proxy", Phase.TLS: "tls"}
-        assert (got.kind, got.category.value) == (R, names.get(phase, "connect"))
+        assert (outcome.kind, outcome.category.value) == (R, names.get(phase, "connect"))
 
 
 @pytest.mark.promise("outcome-table")
@@ -104,20 +104,20 @@ def test_unsent_failures_are_retried_within_the_budget(phase: Phase, fault: Faul
 
 
 @pytest.mark.promise("outcome-table")
-def test_a_certificate_may_be_retried_by_choice() -> None:
+def test_certificate_errors_can_be_configured_as_retryable() -> None:
     table = OutcomeTable.build(certificate="retryable")
-    got = table.classify(TransportFailure(Phase.TLS, Fault.CERTIFICATE, False), NOW_US)
-    assert (got.kind, got.category) == (R, Category.TLS)
-    for other in ("unknown", "delivered", "no", ""):
+    outcome = table.classify(TransportFailure(Phase.TLS, Fault.CERTIFICATE, False), NOW_US)
+    assert (outcome.kind, outcome.category) == (R, Category.TLS)
+    for invalid_kind in ("unknown", "delivered", "no", ""):
         with pytest.raises(InvalidInput):
-            OutcomeTable.build(certificate=other)
+            OutcomeTable.build(certificate=invalid_kind)
 
 
 @pytest.mark.parametrize("status", range(200, 600))
-def test_retry_after_is_kept_for_every_retryable_and_unknown_answer(status: int) -> None:
-    got = TABLE.classify(seen(status, (b"retry-after", b"30")), NOW_US)
-    kind, _ = want(status)
-    assert got.retry_after_us == (30 * S if kind in (R, U) else None)
+def test_retry_after_is_kept_for_every_retryable_and_unknown_response(status: int) -> None:
+    outcome = TABLE.classify(response(status, (b"retry-after", b"30")), NOW_US)
+    kind, _ = expected_outcome(status)
+    assert outcome.retry_after_us == (30 * S if kind in (R, U) else None)
 
 
 @pytest.mark.promise("retry-after-grammar")
@@ -139,57 +139,57 @@ def test_retry_after_is_kept_for_every_retryable_and_unknown_answer(status: int)
 )
 @pytest.mark.parametrize("status", [429, 502, 503, 504])
 def test_retry_after_values(status: int, headers: list[tuple[bytes, bytes]], wait: int | None) -> None:
-    assert TABLE.classify(seen(status, *headers), NOW_US).retry_after_us == wait
+    assert TABLE.classify(response(status, *headers), NOW_US).retry_after_us == wait
 
 
 @pytest.mark.promise("outcome-on-headers")
 @pytest.mark.parametrize("status", [200, 204, 404, 503, 504])
 def test_a_truncated_body_is_flagged_and_never_flips_the_outcome(status: int) -> None:
-    whole, cut = (TABLE.classify(seen(status, truncated=t), NOW_US) for t in (False, True))
-    assert (cut.kind, cut.category, cut.status) == (whole.kind, whole.category, whole.status)
-    assert cut.flags == Flag.RESPONSE_TRUNCATED
-    assert whole.flags == Flag.NONE
+    complete, truncated = (TABLE.classify(response(status, truncated=t), NOW_US) for t in (False, True))
+    assert (truncated.kind, truncated.category, truncated.status) == (complete.kind, complete.category, complete.status)
+    assert truncated.flags == Flag.RESPONSE_TRUNCATED
+    assert complete.flags == Flag.NONE
 
 
 @pytest.mark.promise("receiver-duplicate")
 @pytest.mark.parametrize("value", [b"true", b"TRUE", b" true "])
 def test_duplicate_header(value: bytes) -> None:
-    got = TABLE.classify(seen(200, (b"date", b"x"), (b"webhook-duplicate", value)), NOW_US)
-    assert got == Outcome(D, Category.RECEIVER_DUPLICATE, status=200, flags=Flag.RECEIVER_DUPLICATE)
-    got = TABLE.classify(seen(503, (b"webhook-duplicate", value)), NOW_US)
-    assert (got.kind, got.category, got.flags) == (R, Category.HTTP_5XX, Flag.RECEIVER_DUPLICATE)
+    outcome = TABLE.classify(response(200, (b"date", b"x"), (b"webhook-duplicate", value)), NOW_US)
+    assert outcome == Outcome(D, Category.RECEIVER_DUPLICATE, status=200, flags=Flag.RECEIVER_DUPLICATE)
+    outcome = TABLE.classify(response(503, (b"webhook-duplicate", value)), NOW_US)
+    assert (outcome.kind, outcome.category, outcome.flags) == (R, Category.HTTP_5XX, Flag.RECEIVER_DUPLICATE)
 
 
 @pytest.mark.parametrize("value", [b"false", b"", b"1", b"yes", b"truely"])
 def test_no_duplicate_header(value: bytes) -> None:
-    assert TABLE.classify(seen(200, (b"webhook-duplicate", value)), NOW_US).flags == Flag.NONE
+    assert TABLE.classify(response(200, (b"webhook-duplicate", value)), NOW_US).flags == Flag.NONE
 
 
 @pytest.mark.promise("receiver-duplicate")
 def test_duplicates_by_a_header_and_a_status_of_the_destination() -> None:
     table = OutcomeTable.build(duplicate_status=409, duplicate_header="X-Seen")
-    for answer in (seen(409), seen(201, (b"x-seen", b"true"))):
-        got = table.classify(answer, NOW_US)
-        assert (got.kind, got.category, got.flags) == (
+    for duplicate_response in (response(409), response(201, (b"x-seen", b"true"))):
+        outcome = table.classify(duplicate_response, NOW_US)
+        assert (outcome.kind, outcome.category, outcome.flags) == (
             D,
             Category.RECEIVER_DUPLICATE,
             Flag.RECEIVER_DUPLICATE,
         )
-    assert table.classify(seen(200, (b"webhook-duplicate", b"true")), NOW_US).flags == Flag.NONE
-    cut = table.classify(seen(409, truncated=True), NOW_US)
-    assert cut.flags == Flag.RECEIVER_DUPLICATE | Flag.RESPONSE_TRUNCATED
-    assert cut.category is Category.RECEIVER_DUPLICATE
+    assert table.classify(response(200, (b"webhook-duplicate", b"true")), NOW_US).flags == Flag.NONE
+    truncated = table.classify(response(409, truncated=True), NOW_US)
+    assert truncated.flags == Flag.RECEIVER_DUPLICATE | Flag.RESPONSE_TRUNCATED
+    assert truncated.category is Category.RECEIVER_DUPLICATE
 
 
 @pytest.mark.promise("acknowledgement-per-destination")
 def test_acknowledging_with_other_statuses() -> None:
     table = OutcomeTable.build(acknowledge="202, 304,400-401")
     for status in (202, 304, 400, 401):
-        assert table.classify(seen(status), NOW_US).kind is D
+        assert table.classify(response(status), NOW_US).kind is D
     # A success that this destination does not acknowledge with proves nothing, either way.
-    assert table.classify(seen(200), NOW_US) == Outcome(U, Category.BAD_RESPONSE, status=200)
-    assert table.classify(seen(402), NOW_US).kind is P
-    assert OutcomeTable.build(acknowledge=[200, "4xx"]).classify(seen(410), NOW_US) == Outcome(
+    assert table.classify(response(200), NOW_US) == Outcome(U, Category.BAD_RESPONSE, status=200)
+    assert table.classify(response(402), NOW_US).kind is P
+    assert OutcomeTable.build(acknowledge=[200, "4xx"]).classify(response(410), NOW_US) == Outcome(
         D, Category.OK, status=410
     )
 
@@ -220,10 +220,10 @@ def test_overrides_win() -> None:
         503: (R, Category.HTTP_5XX),
     }
     for status, (kind, category) in expected.items():
-        got = table.classify(seen(status), NOW_US)
-        assert (got.kind, got.category, got.disable_destination) == (kind, category, False), status
+        outcome = table.classify(response(status), NOW_US)
+        assert (outcome.kind, outcome.category, outcome.disable_destination) == (kind, category, False), status
     # Naming 410 at all, even as what it is, keeps the destination enabled.
-    assert not OutcomeTable.build(overrides={410: "permanent"}).classify(seen(410), 0).disable_destination
+    assert not OutcomeTable.build(overrides={410: "permanent"}).classify(response(410), 0).disable_destination
 
 
 @pytest.mark.promise("deferred-engine-only")
@@ -265,11 +265,11 @@ def test_bad_tables(bad: dict[str, object]) -> None:
     assert caught.value.param is not None
 
 
-def test_a_table_is_its_own() -> None:
+def test_table_copies_its_overrides() -> None:
     overrides = {404: R}
     table = OutcomeTable(overrides=overrides)
     overrides[404] = P
-    assert table.classify(seen(404), NOW_US).kind is R
+    assert table.classify(response(404), NOW_US).kind is R
     assert table == OutcomeTable(overrides={404: R})
 
 
@@ -289,7 +289,7 @@ header_pairs = st.lists(
 @pytest.mark.promise("outcome-total")
 @given(tables, st.integers(-5, 1100), header_pairs, st.binary(max_size=80), st.booleans(), st.integers(0, 50))
 @pytest.mark.full
-def test_total_over_responses(
+def test_every_response_gets_a_valid_outcome(
     table: OutcomeTable,
     status: int,
     headers: list[tuple[bytes, bytes]],
@@ -297,15 +297,15 @@ def test_total_over_responses(
     truncated: bool,
     cap: int,
 ) -> None:
-    got = table.classify(Response(status, tuple(headers), body, truncated), NOW_US, cap)
-    assert got.kind in (D, R, P, U)
-    assert got.status == status
-    assert got.retry_after_us is None or (got.kind in (R, U) and 0 <= got.retry_after_us <= TEN_YEARS)
-    assert got.excerpt is None or (0 < len(got.excerpt) <= cap and got.kind is not D)
+    outcome = table.classify(Response(status, tuple(headers), body, truncated), NOW_US, cap)
+    assert outcome.kind in (D, R, P, U)
+    assert outcome.status == status
+    assert outcome.retry_after_us is None or (outcome.kind in (R, U) and 0 <= outcome.retry_after_us <= TEN_YEARS)
+    assert outcome.excerpt is None or (0 < len(outcome.excerpt) <= cap and outcome.kind is not D)
     if status in table.overrides:
-        assert got.kind is table.overrides[status]
-        assert not got.disable_destination
-    assert (Flag.RESPONSE_TRUNCATED in got.flags) == truncated
+        assert outcome.kind is table.overrides[status]
+        assert not outcome.disable_destination
+    assert (Flag.RESPONSE_TRUNCATED in outcome.flags) == truncated
 
 
 @pytest.mark.promise("unsent-exact")
@@ -313,21 +313,21 @@ def test_total_over_responses(
 def test_sent_is_never_retryable_and_unsent_never_unknown(
     table: OutcomeTable, phase: Phase, fault: Fault, sent: bool, detail: str
 ) -> None:
-    got = table.classify(TransportFailure(phase, fault, sent, detail), NOW_US)
+    outcome = table.classify(TransportFailure(phase, fault, sent, detail), NOW_US)
     if sent:
-        assert got.kind is U
+        assert outcome.kind is U
     else:
-        assert got.kind in (R, P, OutcomeKind.DEFERRED)
-        assert got.kind is not OutcomeKind.DEFERRED or fault is Fault.OURS
+        assert outcome.kind in (R, P, OutcomeKind.DEFERRED)
+        assert outcome.kind is not OutcomeKind.DEFERRED or fault is Fault.OURS
 
 
 @pytest.mark.promise("bodies-not-stored")
 def test_no_excerpt_unless_it_was_asked_for() -> None:
-    assert TABLE.classify(seen(500, body=b"out of cheese"), NOW_US).excerpt is None
-    assert TABLE.classify(seen(500, body=b"out of cheese"), NOW_US, 100).excerpt == "out of cheese"
-    assert TABLE.classify(seen(500, body=b"out of cheese"), NOW_US, 6).excerpt == "out of"
-    assert TABLE.classify(seen(200, body=b"thanks"), NOW_US, 100).excerpt is None
-    assert TABLE.classify(seen(500), NOW_US, 100).excerpt is None
+    assert TABLE.classify(response(500, body=b"out of cheese"), NOW_US).excerpt is None
+    assert TABLE.classify(response(500, body=b"out of cheese"), NOW_US, 100).excerpt == "out of cheese"
+    assert TABLE.classify(response(500, body=b"out of cheese"), NOW_US, 6).excerpt == "out of"
+    assert TABLE.classify(response(200, body=b"thanks"), NOW_US, 100).excerpt is None
+    assert TABLE.classify(response(500), NOW_US, 100).excerpt is None
 
 
 @pytest.mark.promise("bodies-not-stored")
@@ -350,10 +350,10 @@ def test_no_excerpt_unless_it_was_asked_for() -> None:
     ],
 )
 def test_excerpts_are_redacted(body: bytes, secret: str) -> None:
-    got = excerpt(body, 200)
-    assert got is not None
-    assert secret not in got
-    assert "***" in got
+    text = excerpt(body, 200)
+    assert text is not None
+    assert secret not in text
+    assert "***" in text
 
 
 def test_excerpts_are_bounded_and_printable() -> None:
@@ -363,7 +363,7 @@ def test_excerpts_are_bounded_and_printable() -> None:
     assert excerpt(b" \n ", 10) is None
 
 
-def test_an_excerpt_does_not_show_what_the_first_cut_halved() -> None:
+def test_excerpt_does_not_leak_an_address_split_by_truncation() -> None:
     # One opaque run becomes three characters, and the address after it loses its @ to the cut.
     for run in range(1030, 1064):
         body = b"z" * run + b" bobbuilder@example.com and more text " * 3
@@ -372,5 +372,5 @@ def test_an_excerpt_does_not_show_what_the_first_cut_halved() -> None:
 
 @given(st.binary(max_size=400), st.integers(1, 100))
 def test_excerpts_never_raise(body: bytes, cap: int) -> None:
-    got = excerpt(body, cap)
-    assert got is None or 0 < len(got) <= cap
+    text = excerpt(body, cap)
+    assert text is None or 0 < len(text) <= cap

@@ -25,10 +25,10 @@ HEADERS = {
 
 
 def email(headers: dict[str, str]) -> EmailMessage:
-    made = EmailMessage()
+    message = EmailMessage()
     for name, value in headers.items():
-        made[name.title()] = value
-    return made
+        message[name.title()] = value
+    return message
 
 
 def environ(headers: dict[str, str]) -> dict[str, Any]:
@@ -50,10 +50,10 @@ def environ(headers: dict[str, str]) -> dict[str, Any]:
     ids=["mapping", "upper case", "bytes", "ASGI pairs", "http.server", "WSGI"],
 )
 @pytest.mark.parametrize(
-    "body", [BODY, bytearray(BODY), memoryview(BODY), BODY.decode()], ids=lambda it: type(it).__name__
+    "body", [BODY, bytearray(BODY), memoryview(BODY), BODY.decode()], ids=lambda body_value: type(body_value).__name__
 )
 @pytest.mark.parametrize("key", [SECRET, f" {SECRET}\r\n", [OTHER, SECRET]], ids=["secret", "spaces", "two"])
-def test_a_request_is_verified_as_a_framework_hands_it_over(headers: Any, body: Any, key: Any) -> None:
+def test_verify_accepts_the_header_and_body_types_of_frameworks(headers: Any, body: Any, key: Any) -> None:
     message = verify(key, headers, body, now=AT + 299)
     assert (message.id, message.sent_at, message.body) == (ID, AT, BODY)
     assert message.json() == {"order": "Ä-1", "n": [1, 2]}
@@ -66,35 +66,41 @@ def without(*names: str) -> dict[str, str]:
 
 PRIVATE, PUBLIC = generate_keypair()
 ASYMMETRIC = HEADERS | {"webhook-signature": Signer([PRIVATE]).sign(ID, AT, BODY)}
-AGAIN = json.dumps(json.loads(BODY)).encode()
+RESERIALIZED_BODY = json.dumps(json.loads(BODY)).encode()
 
 
 @pytest.mark.promise("receiver-says-why")
 @pytest.mark.parametrize(
-    ("key", "headers", "body", "now", "says"),
+    ("key", "headers", "body", "now", "expected"),
     [
         (SECRET, without("webhook-signature"), BODY, AT, "the request has no webhook-signature"),
         (SECRET, {}, BODY, AT, "the request has no webhook-id and no webhook-timestamp and no webhook-signature"),
         (SECRET, HEADERS, BODY, AT + 3600, "3600 s old; the tolerance is 300 s"),
         (SECRET, HEADERS, BODY, AT - 301, "301 s ahead; the tolerance is 300 s"),
-        (SECRET, HEADERS, AGAIN, AT, f"has {len(AGAIN)} bytes, but Content-Length is {len(BODY)}"),
+        (
+            SECRET,
+            HEADERS,
+            RESERIALIZED_BODY,
+            AT,
+            f"has {len(RESERIALIZED_BODY)} bytes, but Content-Length is {len(BODY)}",
+        ),
         (SECRET, HEADERS, b"", AT, f"has 0 bytes, but Content-Length is {len(BODY)}"),
-        (SECRET, without("content-length"), AGAIN, AT, "wrong or the body"),
-        (SECRET, HEADERS | {"content-length": "9" * 5000}, AGAIN, AT, "secret is wrong"),
+        (SECRET, without("content-length"), RESERIALIZED_BODY, AT, "wrong or the body"),
+        (SECRET, HEADERS | {"content-length": "9" * 5000}, RESERIALIZED_BODY, AT, "secret is wrong"),
         (OTHER, HEADERS, BODY, AT, "secret is wrong"),
         (SECRET, ASYMMETRIC, BODY, AT, "the signatures are v1a, and the keys verify v1"),
         ([PUBLIC, PUBLIC], HEADERS, BODY, AT, "the signatures are v1, and the keys verify v1a"),
         (SECRET, HEADERS | {"webhook-signature": "v9,x\x1b[31m"}, BODY, AT, "secret is wrong"),
     ],
 )
-def test_a_refusal_says_what_is_wrong_and_no_secret(key: Any, headers: Any, body: Any, now: int, says: str) -> None:
+def test_a_refusal_says_what_is_wrong_and_no_secret(key: Any, headers: Any, body: Any, now: int, expected: str) -> None:
     with pytest.raises(SignatureInvalid) as caught:
         verify(key, headers, body, now=now)
-    shown = f"{caught.value} {caught.value.hint} {caught.value.__cause__}"
-    assert says in shown
-    assert "\x1b" not in shown
+    error_text = f"{caught.value} {caught.value.hint} {caught.value.__cause__}"
+    assert expected in error_text
+    assert "\x1b" not in error_text
     for secret in key if isinstance(key, list) else [key]:
-        assert secret[8:] not in shown
+        assert secret[8:] not in error_text
 
 
 @pytest.mark.promise("receiver-says-why")
@@ -112,23 +118,21 @@ def test_a_refusal_says_what_is_wrong_and_no_secret(key: Any, headers: Any, body
         (SECRET, HEADERS, None, "body"),
     ],
 )
-def test_what_is_wrong_on_the_receivers_side_is_not_the_senders_fault(
-    key: Any, headers: Any, body: Any, param: str
-) -> None:
+def test_receiver_misconfiguration_raises_invalid_input(key: Any, headers: Any, body: Any, param: str) -> None:
     with pytest.raises(InvalidInput) as caught:
         verify(key, headers, body, now=AT)
     assert caught.value.param == param
 
 
 @pytest.mark.promise("receiver-verifies")
-def test_a_test_signs_a_request_as_a_sender_does() -> None:
+def test_sign_helper_matches_the_senders_signature() -> None:
     assert sign(f"{SECRET}\n", BODY.decode(), message_id=ID, now=AT + 0.9).items() <= HEADERS.items()
     first, second = sign(SECRET, BODY), sign(SECRET, BODY)
     assert verify(SECRET, first, BODY).id != verify(SECRET, second, BODY).id
 
 
 @pytest.mark.promise("receiver-verifies")
-def test_the_clock_is_this_hosts_unless_given() -> None:
+def test_verify_uses_the_system_clock_by_default() -> None:
     with pytest.raises(SignatureInvalid) as caught:
         verify(SECRET, HEADERS, BODY)
     assert caught.value.reason == "too_old"

@@ -19,7 +19,7 @@ S = 1_000_000
 
 @pytest.mark.promise("retry-after-grammar")
 @pytest.mark.parametrize(
-    ("value", "want"),
+    ("value", "expected_us"),
     [
         ("0", 0),
         ("30", 30 * S),
@@ -50,13 +50,13 @@ S = 1_000_000
         ("Wed, 21 Aug 2026 02:01:00 GMT", 60 * S),  # the day name does not matter
     ],
 )
-def test_accepted(value: str | bytes, want: int | None) -> None:
-    if want is None:
+def test_accepted(value: str | bytes, expected_us: int | None) -> None:
+    if expected_us is None:
         text = str(value)
         second = 60 if ":60 " in text else int(text[23:25])
         parsed = datetime.strptime(text[5:22] + " +0000", "%d %b %Y %H:%M %z") + timedelta(seconds=second)
-        want = int((parsed - NOW).total_seconds()) * S
-    assert parse_retry_after(value, NOW_US) == want
+        expected_us = int((parsed - NOW).total_seconds()) * S
+    assert parse_retry_after(value, NOW_US) == expected_us
 
 
 @pytest.mark.promise("retry-after-grammar")
@@ -126,7 +126,7 @@ def test_malformed(value: object) -> None:
 
 
 @pytest.mark.parametrize(
-    ("year", "want"),
+    ("year", "full_year"),
     [
         ("26", 2026),
         ("27", 2027),
@@ -137,10 +137,10 @@ def test_malformed(value: object) -> None:
         ("00", 2000),
     ],
 )
-def test_rfc_850_years_by_the_50_year_rule(year: str, want: int) -> None:
-    got = parse_retry_after(f"Friday, 21-Aug-{year} 02:00:00 GMT", NOW_US)
-    ahead = int((NOW.replace(year=want) - NOW).total_seconds()) * S
-    assert got == min(max(0, ahead), TEN_YEARS)
+def test_rfc_850_years_by_the_50_year_rule(year: str, full_year: int) -> None:
+    delay_us = parse_retry_after(f"Friday, 21-Aug-{year} 02:00:00 GMT", NOW_US)
+    ahead = int((NOW.replace(year=full_year) - NOW).total_seconds()) * S
+    assert delay_us == min(max(0, ahead), TEN_YEARS)
 
 
 def test_rfc_850_boundary_is_to_the_second_and_spans_a_century() -> None:
@@ -165,17 +165,17 @@ def test_any_integer_is_clamped(seconds: int) -> None:
 @given(st.integers(0, 3_786_912_000), st.integers(0, 4 * 10**15))
 def test_all_three_forms_agree_with_the_instant(second: int, now_us: int) -> None:
     aware = datetime.fromtimestamp(second, UTC)
-    want = min(max(0, second * S - now_us), TEN_YEARS)
-    assert parse_retry_after(email.utils.format_datetime(aware, usegmt=True), now_us) == want
+    expected_us = min(max(0, second * S - now_us), TEN_YEARS)
+    assert parse_retry_after(email.utils.format_datetime(aware, usegmt=True), now_us) == expected_us
     asctime = aware.strftime("%a %b ") + f"{aware.day:2d}" + aware.strftime(" %H:%M:%S %Y")
-    assert parse_retry_after(asctime, now_us) == want
+    assert parse_retry_after(asctime, now_us) == expected_us
 
 
 @pytest.mark.promise("retry-after-grammar")
 @given(st.one_of(st.text(), st.binary()), st.integers())
 def test_never_raises_and_stays_in_range(value: str | bytes, now_us: int) -> None:
-    got = parse_retry_after(value, now_us)
-    assert got is None or 0 <= got <= TEN_YEARS
+    delay_us = parse_retry_after(value, now_us)
+    assert delay_us is None or 0 <= delay_us <= TEN_YEARS
 
 
 @given(
@@ -186,5 +186,5 @@ def test_never_raises_and_stays_in_range(value: str | bytes, now_us: int) -> Non
     st.integers(-(10**18), 10**18),
 )
 def test_never_raises_on_what_looks_like_a_date(value: str, now_us: int) -> None:
-    got = parse_retry_after(value, now_us)
-    assert got is None or 0 <= got <= TEN_YEARS
+    delay_us = parse_retry_after(value, now_us)
+    assert delay_us is None or 0 <= delay_us <= TEN_YEARS

@@ -38,9 +38,9 @@ ORDER: dict[str, Any] = {
 
 @pytest.fixture
 def schemas() -> Schemas:
-    made = Schemas()
-    made.register("order.paid", ORDER)
-    return made
+    registry = Schemas()
+    registry.register("order.paid", ORDER)
+    return registry
 
 
 def body(**change: Any) -> bytes:
@@ -49,7 +49,7 @@ def body(**change: Any) -> bytes:
 
 @pytest.mark.promise("publish-schema")
 @pytest.mark.parametrize(
-    ("payload", "want"),
+    ("payload", "expected"),
     [
         (body(), None),
         (body(items=[]), None),
@@ -75,8 +75,8 @@ def body(**change: Any) -> bytes:
         (b"[" * 100_000, "$: not JSON"),
     ],
 )
-def test_check(schemas: Schemas, payload: bytes, want: str | None) -> None:
-    assert schemas.check("order.paid", payload) == want
+def test_check(schemas: Schemas, payload: bytes, expected: str | None) -> None:
+    assert schemas.check("order.paid", payload) == expected
 
 
 def test_event_types_without_a_schema_are_not_checked(schemas: Schemas) -> None:
@@ -103,12 +103,12 @@ def test_names_from_the_payload_are_not_shown(schemas: Schemas) -> None:
 def test_the_result_is_bounded(schemas: Schemas) -> None:
     name = "k" * 150
     schemas.register("deep", {"properties": {name: {"properties": {name: {"type": "null"}}}}})
-    got = schemas.check("deep", json.dumps({name: {name: 1}}).encode())
-    assert got is not None
-    assert len(got) == MAX_LOCATION
+    violation = schemas.check("deep", json.dumps({name: {name: 1}}).encode())
+    assert violation is not None
+    assert len(violation) == MAX_LOCATION
     schemas.register("tree", {"type": "array", "items": {"$ref": "#"}})
-    got = schemas.check("tree", b"[" * 60 + b"1" + b"]" * 60)
-    assert got == "$" + "[0]" * 12 + ": type"
+    violation = schemas.check("tree", b"[" * 60 + b"1" + b"]" * 60)
+    assert violation == "$" + "[0]" * 12 + ": type"
 
 
 @pytest.mark.promise("publish-schema")
@@ -192,10 +192,10 @@ def test_bad_event_types(schemas: Schemas) -> None:
         schemas.register("order.*", {})
 
 
-def test_a_schema_is_its_own(schemas: Schemas) -> None:
-    mine: dict[str, Any] = {"properties": {"a": {"type": "integer"}}}
-    schemas.register("x", mine)
-    mine["properties"]["a"]["type"] = "string"
+def test_registered_schema_is_copied(schemas: Schemas) -> None:
+    schema: dict[str, Any] = {"properties": {"a": {"type": "integer"}}}
+    schemas.register("x", schema)
+    schema["properties"]["a"]["type"] = "string"
     assert schemas.check("x", b'{"a":1}') is None
 
 
@@ -223,8 +223,8 @@ json_values = st.recursive(
 @given(st.one_of(json_values.map(lambda value: json.dumps(value).encode()), st.binary(max_size=60)))
 def test_check_never_raises(payload: bytes) -> None:
     schemas = _SHARED
-    got = schemas.check("order.paid", payload)
-    assert got is None or (got.startswith("$") and len(got) <= MAX_LOCATION)
+    violation = schemas.check("order.paid", payload)
+    assert violation is None or (violation.startswith("$") and len(violation) <= MAX_LOCATION)
 
 
 _SHARED = Schemas()

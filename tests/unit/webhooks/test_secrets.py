@@ -27,7 +27,7 @@ LITERAL = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 
 
 @pytest.mark.parametrize(
-    ("text", "want"),
+    ("text", "expected"),
     [
         ("env:ACME_SECRET", SecretRef("env", "ACME_SECRET")),
         ("env:_a1", SecretRef("env", "_a1")),
@@ -35,8 +35,8 @@ LITERAL = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
         ("file:/with space/ü:x", SecretRef("file", "/with space/ü:x")),
     ],
 )
-def test_references(text: str, want: SecretRef) -> None:
-    assert parse_ref(text) == want
+def test_references(text: str, expected: SecretRef) -> None:
+    assert parse_ref(text) == expected
     assert str(parse_ref(text)) == text
 
 
@@ -81,9 +81,9 @@ def test_references(text: str, want: SecretRef) -> None:
 def test_everything_else_is_refused_without_an_echo(text: object) -> None:
     with pytest.raises(InvalidInput) as caught:
         parse_ref(text)  # type: ignore[arg-type]
-    shown = f"{caught.value!r} {caught.value.as_dict()} {caught.value.__cause__} {caught.value.__context__}"
-    assert LITERAL not in shown
-    assert "hunter2" not in shown
+    error_text = f"{caught.value!r} {caught.value.as_dict()} {caught.value.__cause__} {caught.value.__context__}"
+    assert LITERAL not in error_text
+    assert "hunter2" not in error_text
     assert caught.value.param == "secret"
 
 
@@ -100,9 +100,9 @@ def test_a_secret_does_not_show_itself(caplog: pytest.LogCaptureFixture) -> None
     secret = Secret(b"hunter2")
     assert secret.reveal() == b"hunter2"
     logging.getLogger("test").warning("%s %r", secret, secret)
-    shown = f"{secret} {secret!r} {[secret]} {caplog.text} %s" % secret
-    assert "hunter2" not in shown
-    assert "***" in shown
+    rendered = f"{secret} {secret!r} {[secret]} {caplog.text} %s" % secret
+    assert "hunter2" not in rendered
+    assert "***" in rendered
     for attempt in (pickle.dumps, copy.copy, copy.deepcopy, hash):
         with pytest.raises(TypeError):
             attempt(secret)  # type: ignore[operator]
@@ -128,7 +128,7 @@ def test_env_is_read_from_the_process(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize(
-    ("content", "want"),
+    ("content", "expected"),
     [
         (b"s", b"s"),
         (b"s\n", b"s"),
@@ -143,10 +143,10 @@ def test_env_is_read_from_the_process(monkeypatch: pytest.MonkeyPatch) -> None:
         (b"x" * MAX_SECRET_BYTES + b"\r\n", b"x" * MAX_SECRET_BYTES),
     ],
 )
-def test_file(tmp_path: Path, content: bytes, want: bytes) -> None:
+def test_file(tmp_path: Path, content: bytes, expected: bytes) -> None:
     path = tmp_path / "secret"
     path.write_bytes(content)
-    assert resolve(SecretRef("file", str(path))).reveal() == want
+    assert resolve(SecretRef("file", str(path))).reveal() == expected
 
 
 @pytest.mark.parametrize("content", [b"", b"\n", b"\r\n", b"y" * (MAX_SECRET_BYTES + 1), b"y" * 200_000])
@@ -158,7 +158,7 @@ def test_unusable_files(tmp_path: Path, content: bytes) -> None:
     assert "yy" not in str(caught.value)
 
 
-def test_what_is_not_a_regular_file(tmp_path: Path) -> None:
+def test_non_regular_files_are_unavailable(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
     for name in ("missing", "pipe", "."):
         with pytest.raises(SecretUnavailable) as caught:

@@ -75,9 +75,9 @@ def test_vectors(vector: dict[str, Any]) -> None:
 def test_raw_bytes_are_signed(body: bytes) -> None:
     secret = generate_secret()
     key = base64.b64decode(secret.removeprefix("whsec_"))
-    want = hmac.new(key, f"{ID}.{AT}.".encode() + body, hashlib.sha256).digest()
+    expected_mac = hmac.new(key, f"{ID}.{AT}.".encode() + body, hashlib.sha256).digest()
     signature = Signer([secret]).sign(ID, AT, body)
-    assert signature == f"v1,{b64(want)}"
+    assert signature == f"v1,{b64(expected_mac)}"
     verify(secret, headers(signature), body, now=AT)
     with pytest.raises(SignatureInvalid):
         verify(secret, headers(signature), body + b" ", now=AT)
@@ -145,7 +145,7 @@ OTHER = bytes(range(72, 104))
 
 
 @pytest.mark.parametrize(
-    ("secret", "says"),
+    ("secret", "pattern"),
     [
         ("whsec_" + b64(b"k" * 23), "24 to 64 bytes"),
         ("whsec_" + b64(b"k" * 65), "24 to 64 bytes"),
@@ -172,14 +172,14 @@ OTHER = bytes(range(72, 104))
         (b"whsec_" + b64(RAW).encode(), "text"),
     ],
 )
-def test_unusable_secrets_say_why_and_not_what(secret: Any, says: str) -> None:
-    with pytest.raises(InvalidInput, match=says) as caught:
+def test_unusable_secret_error_gives_the_reason_but_not_the_secret(secret: Any, pattern: str) -> None:
+    with pytest.raises(InvalidInput, match=pattern) as caught:
         Signer([secret])
     assert caught.value.param == "secret"
     text = secret.reveal().decode("latin-1") if isinstance(secret, Secret) else str(secret)
     payload = text.partition("_")[2] or text
-    shown = f"{caught.value!r} {caught.value.hint} {caught.value.__cause__} {caught.value.__context__}"
-    assert payload in ("", "whsec_", "!", "3") or payload not in shown
+    error_text = f"{caught.value!r} {caught.value.hint} {caught.value.__cause__} {caught.value.__context__}"
+    assert payload in ("", "whsec_", "!", "3") or payload not in error_text
 
 
 def test_how_many_secrets() -> None:
@@ -240,7 +240,7 @@ def test_versions_are_not_interchangeable() -> None:
 
 
 @pytest.mark.promise("signing-vector")
-def test_one_signed_request_cannot_be_cut_into_another() -> None:
+def test_signature_cannot_be_reused_by_shifting_field_boundaries() -> None:
     # "x.123.456.body" is ID x, time 123, body "456.body", or ID x.123, time 456, body "body".
     signature = Signer([V1["secret"]]).sign("x", 123, b"456.body")
     verify(V1["secret"], headers(signature, "x", 123), b"456.body", now=123)
@@ -249,7 +249,7 @@ def test_one_signed_request_cannot_be_cut_into_another() -> None:
     assert caught.value.reason == "malformed_id"
 
 
-def test_a_clock_that_is_no_number_refuses() -> None:
+def test_non_finite_clock_or_invalid_key_fails_verification() -> None:
     signature = Signer([V1["secret"]]).sign(ID, AT, b"x")
     for now in (float("nan"), float("inf"), float("-inf")):
         with pytest.raises(SignatureInvalid):

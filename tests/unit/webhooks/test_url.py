@@ -85,10 +85,10 @@ from redrive.webhooks.url import MAX_URL, inet_aton, looks_numeric, parse_url
     ],
 )
 def test_accepted(text: str, scheme: str, host: str, port: int, target: bytes, literal: bool, header: bytes) -> None:
-    got = parse_url(text)
-    assert (got.scheme, got.host, got.port) == (scheme, host, port)
-    assert (got.target, got.is_literal, got.host_header) == (target, literal, header)
-    assert got.origin == f"{scheme}://{'[' + host + ']' if ':' in host else host}:{port}"
+    parsed = parse_url(text)
+    assert (parsed.scheme, parsed.host, parsed.port) == (scheme, host, port)
+    assert (parsed.target, parsed.is_literal, parsed.host_header) == (target, literal, header)
+    assert parsed.origin == f"{scheme}://{'[' + host + ']' if ':' in host else host}:{port}"
 
 
 MARK = "s3cretmark"
@@ -222,15 +222,15 @@ def test_refused(text: object) -> None:
     assert caught.value.param == "url"
     assert caught.value.__cause__ is None
     assert caught.value.__context__ is None
-    shown = f"{caught.value} {caught.value.hint}"
-    assert MARK not in shown
-    assert "a.example" not in shown
-    assert shown.isascii()
+    error_text = f"{caught.value} {caught.value.hint}"
+    assert MARK not in error_text
+    assert "a.example" not in error_text
+    assert error_text.isascii()
 
 
 @pytest.mark.promise("bad-url")
 @pytest.mark.parametrize(
-    ("text", "says"),
+    ("text", "pattern"),
     [
         ("http://127.0.0.1\\@a.example/", "backslash"),
         ("https://user:s3cretmark@a.example/", "user information"),
@@ -246,8 +246,8 @@ def test_refused(text: object) -> None:
         ("https:///x", "no host"),
     ],
 )
-def test_refusals_say_why(text: str, says: str) -> None:
-    with pytest.raises(InvalidInput, match=says):
+def test_refusals_say_why(text: str, pattern: str) -> None:
+    with pytest.raises(InvalidInput, match=pattern):
         parse_url(text)
 
 
@@ -255,28 +255,28 @@ URLISH = st.text(alphabet="aZ09.:/?#[]@\\%-_ \t\n\x00é١xhtps", max_size=40)
 
 
 @pytest.mark.promise("guard-url-parsing")
-@given(st.one_of(URLISH.map(lambda rest: f"https://{rest}"), URLISH, st.text(max_size=60)))
-def test_what_is_accepted_means_the_same_to_the_standard_library(text: str) -> None:
+@given(st.one_of(URLISH.map(lambda suffix: f"https://{suffix}"), URLISH, st.text(max_size=60)))
+def test_accepted_urls_parse_the_same_as_in_urlsplit(text: str) -> None:
     try:
-        got = parse_url(text)
+        parsed = parse_url(text)
     except InvalidInput:
         return
-    other = urlsplit(text)
-    assert other.username is None
-    assert other.fragment == ""
-    assert other.scheme == got.scheme
-    assert (other.port or (443 if got.scheme == "https" else 80)) == got.port
-    host = (other.hostname or "").removesuffix(".")
-    if got.is_literal:
-        assert ipaddress.ip_address(host) == ipaddress.ip_address(got.host)
+    stdlib_parts = urlsplit(text)
+    assert stdlib_parts.username is None
+    assert stdlib_parts.fragment == ""
+    assert stdlib_parts.scheme == parsed.scheme
+    assert (stdlib_parts.port or (443 if parsed.scheme == "https" else 80)) == parsed.port
+    host = (stdlib_parts.hostname or "").removesuffix(".")
+    if parsed.is_literal:
+        assert ipaddress.ip_address(host) == ipaddress.ip_address(parsed.host)
     else:
-        assert host.encode("idna").decode().lower() == got.host
-    assert got.host_header.isascii()
-    assert not set(got.target) & set(b" \r\n\t\x00#\\")
+        assert host.encode("idna").decode().lower() == parsed.host
+    assert parsed.host_header.isascii()
+    assert not set(parsed.target) & set(b" \r\n\t\x00#\\")
 
 
 @pytest.mark.parametrize(
-    ("text", "want"),
+    ("text", "expected"),
     [
         ("2130706433", "127.0.0.1"),
         ("0x7f000001", "127.0.0.1"),
@@ -304,20 +304,20 @@ def test_what_is_accepted_means_the_same_to_the_standard_library(text: str) -> N
         ("١٢٧.0.0.1", None),
     ],
 )
-def test_inet_aton(text: str, want: str | None) -> None:
-    got = inet_aton(text)
-    assert (None if got is None else str(got)) == want
+def test_inet_aton(text: str, expected: str | None) -> None:
+    address = inet_aton(text)
+    assert (None if address is None else str(address)) == expected
 
 
 @pytest.mark.promise("guard-url-parsing")
 @given(st.from_regex(r"(0x|0)?[0-9a-f]{1,11}(\.(0x|0)?[0-9a-f]{1,9}){0,4}", fullmatch=True))
 def test_inet_aton_agrees_with_the_c_library(text: str) -> None:
     try:
-        want: str | None = socket.inet_ntoa(socket.inet_aton(text))
+        expected: str | None = socket.inet_ntoa(socket.inet_aton(text))
     except OSError:
-        want = None
-    got = inet_aton(text)
-    assert (None if got is None else str(got)) == want
+        expected = None
+    address = inet_aton(text)
+    assert (None if address is None else str(address)) == expected
 
 
 @pytest.mark.parametrize("host", ["1", "a.1", "a.0x", "a.0x1f", "1.2.3.4", "127.1", "x.0177", "x.09", "1."])

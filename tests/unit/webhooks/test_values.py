@@ -54,7 +54,7 @@ NEVER_NAMES: list[Any] = [
 @pytest.mark.promise("bad-names")
 @pytest.mark.parametrize("value", NEVER_NAMES)
 @pytest.mark.parametrize("check", [check_label, check_slug, check_event_type, EventFilter.parse])
-def test_never_a_name(check: Any, value: object) -> None:
+def test_invalid_names_are_refused_by_every_check(check: Any, value: object) -> None:
     with pytest.raises(InvalidInput) as caught:
         check(value, "thing")
     assert caught.value.param == "thing"
@@ -116,12 +116,12 @@ def test_not_event_types(value: str) -> None:
     ],
 )
 def test_filters(text: str, yes: list[str], no: list[str]) -> None:
-    made = EventFilter.parse(text)
-    assert str(made) == made.text == text
+    event_filter = EventFilter.parse(text)
+    assert str(event_filter) == event_filter.text == text
     for event_type in yes:
-        assert made.matches(event_type), event_type
+        assert event_filter.matches(event_type), event_type
     for event_type in no:
-        assert not made.matches(event_type), event_type
+        assert not event_filter.matches(event_type), event_type
 
 
 @pytest.mark.promise("publish-wildcards")
@@ -163,13 +163,17 @@ def test_a_filter_without_wildcards_is_equality(one: str, other: str) -> None:
     assert EventFilter.parse(".".join("*" for _ in one.split("."))).matches(one)
 
 
-def test_filters_overlap_where_one_event_type_is_wanted_by_both() -> None:
-    types = [".".join(one) for length in (1, 2, 3, 4) for one in itertools.product("abc", repeat=length)]
-    texts = [".".join(one) for length in (1, 2, 3) for one in itertools.product("ab*", repeat=length)]
+def test_filters_overlap_if_an_event_type_matches_both() -> None:
+    types = [".".join(segments) for length in (1, 2, 3, 4) for segments in itertools.product("abc", repeat=length)]
+    texts = [".".join(segments) for length in (1, 2, 3) for segments in itertools.product("ab*", repeat=length)]
     texts += [*(f"{text}.**" for text in texts), "**"]
-    wanted = {text: {one for one in types if EventFilter.parse(text).matches(one)} for text in texts}
-    for one, other in itertools.product(texts, repeat=2):
-        assert EventFilter.parse(one).overlaps(EventFilter.parse(other)) == bool(wanted[one] & wanted[other])
+    matching_types = {
+        text: {event_type for event_type in types if EventFilter.parse(text).matches(event_type)} for text in texts
+    }
+    for first, second in itertools.product(texts, repeat=2):
+        assert EventFilter.parse(first).overlaps(EventFilter.parse(second)) == bool(
+            matching_types[first] & matching_types[second]
+        )
 
 
 def test_any_of_several() -> None:
@@ -188,7 +192,7 @@ class Colour(enum.StrEnum):
 
 
 @pytest.mark.parametrize(
-    ("value", "want"),
+    ("value", "expected"),
     [
         (None, b"null"),
         (True, b"true"),
@@ -206,9 +210,9 @@ class Colour(enum.StrEnum):
         ({"a": {}}, b'{"a":{}}'),
     ],
 )
-def test_canonical_json(value: object, want: bytes) -> None:
-    assert canonical_json(value) == want
-    check_json_bytes(want)
+def test_canonical_json(value: object, expected: bytes) -> None:
+    assert canonical_json(value) == expected
+    check_json_bytes(expected)
 
 
 def nested(depth: int) -> object:
@@ -318,7 +322,7 @@ def test_json_bytes_accepted(body: bytes) -> None:
 
 @pytest.mark.promise("bad-json")
 @pytest.mark.parametrize(
-    ("body", "says"),
+    ("body", "expected"),
     [
         (b"", "not JSON"),
         (b" ", "not JSON"),
@@ -367,10 +371,10 @@ def test_json_bytes_accepted(body: bytes) -> None:
         (b'["x",' * 100_000, "nested deeper"),
     ],
 )
-def test_json_bytes_refused(body: bytes, says: str) -> None:
+def test_json_bytes_refused(body: bytes, expected: str) -> None:
     with pytest.raises(PayloadInvalid) as caught:
         check_json_bytes(body)
-    assert says in str(caught.value)
+    assert expected in str(caught.value)
     assert caught.value.__cause__ is None
     assert caught.value.__context__ is None  # a parser's error would carry the payload along
     assert len(str(caught.value)) < 300
@@ -415,7 +419,7 @@ def test_json_bytes_on_what_looks_like_json(body: bytes) -> None:
 
 
 @pytest.mark.parametrize(
-    ("value", "want"),
+    ("value", "expected_us"),
     [
         (datetime(1970, 1, 1, tzinfo=UTC), 0),
         (datetime(2026, 8, 21, 2, 0, 0, 1, tzinfo=UTC), 1_787_277_600_000_001),
@@ -427,8 +431,8 @@ def test_json_bytes_on_what_looks_like_json(body: bytes) -> None:
         (datetime(2026, 10, 25, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Berlin")), 1_792_891_800_000_000),
     ],
 )
-def test_utc_us_is_exact(value: datetime, want: int) -> None:
-    assert utc_us(value) == want
+def test_utc_us_is_exact(value: datetime, expected_us: int) -> None:
+    assert utc_us(value) == expected_us
 
 
 @pytest.mark.promise("bad-times")
@@ -443,7 +447,7 @@ def test_naive_and_other_instants_are_refused(value: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    ("value", "want"),
+    ("value", "expected_us"),
     [
         (0, 0),
         (1, S),
@@ -471,8 +475,8 @@ def test_naive_and_other_instants_are_refused(value: Any) -> None:
         (3660 * 86_400, TEN_YEARS),
     ],
 )
-def test_durations(value: Any, want: int) -> None:
-    assert duration_us(value) == want
+def test_durations(value: Any, expected_us: int) -> None:
+    assert duration_us(value) == expected_us
 
 
 @pytest.mark.promise("bad-times")
@@ -544,11 +548,11 @@ def test_not_durations(value: Any) -> None:
 @given(st.text(max_size=20) | st.floats() | st.integers() | st.timedeltas())
 def test_durations_are_in_range_or_refused(value: Any) -> None:
     try:
-        got = duration_us(value)
+        parsed_us = duration_us(value)
     except InvalidInput:
         return
-    assert isinstance(got, int)
-    assert 0 <= got <= TEN_YEARS
+    assert isinstance(parsed_us, int)
+    assert 0 <= parsed_us <= TEN_YEARS
 
 
 @given(st.integers(0, TEN_YEARS))

@@ -27,7 +27,7 @@ def rows(first_column: str) -> list[list[str]]:
     return [[cell.strip() for cell in line.strip("|").split("|")] for line in body.splitlines()]
 
 
-def named(cell: str, value: object) -> bool:
+def cell_lists(cell: str, value: object) -> bool:
     return cell == "any" or str(value) in cell.split(", ")
 
 
@@ -38,48 +38,54 @@ def covers(cell: str, status: int) -> bool:
     return any(int(low) <= status <= int(high or low) for low, _, high in spans)
 
 
-def check(table: list[list[str]], seen: dict[str, Observation], matches: Callable[[list[str], str], bool]) -> None:
+def check(
+    table: list[list[str]], observations: dict[str, Observation], matches: Callable[[list[str], str], bool]
+) -> None:
     """Each observation is what the first row that covers it says, and every row is the first for something."""
     used = set()
-    for name, observation in seen.items():
+    for name, observation in observations.items():
         number, row = next((n, row) for n, row in enumerate(table) if matches(row, name))
         used.add(number)
-        assert says(row) == meaning(TABLE.classify(observation, 0)), (name, row)
+        assert documented_outcome(row) == kind_and_category(TABLE.classify(observation, 0)), (name, row)
     assert used == set(range(len(table))), "a row that never applies"
 
 
-def says(row: list[str]) -> tuple[str, str]:
-    found = [cell for cell in row if re.fullmatch("delivered|retryable|permanent|unknown|deferred", cell)]
-    assert len(found) == 1, row
-    return found[0], row[row.index(found[0]) + 1]
+def documented_outcome(row: list[str]) -> tuple[str, str]:
+    kinds = [cell for cell in row if re.fullmatch("delivered|retryable|permanent|unknown|deferred", cell)]
+    assert len(kinds) == 1, row
+    return kinds[0], row[row.index(kinds[0]) + 1]
 
 
-def meaning(outcome: Outcome) -> tuple[str, str]:
+def kind_and_category(outcome: Outcome) -> tuple[str, str]:
     return str(outcome.kind), str(outcome.category)
 
 
 @pytest.mark.promise("webhooks-page-true")
 def test_every_status_means_what_the_page_says() -> None:
     table = rows("Status")
-    seen: dict[str, Observation] = {str(status): Response(status) for status in range(1000)}
-    check(table, seen, lambda row, name: covers(row[0], int(name)))
+    observations: dict[str, Observation] = {str(status): Response(status) for status in range(1000)}
+    check(table, observations, lambda row, name: covers(row[0], int(name)))
     disabling = [row[0] for row in table if "disabled" in row[3]]
     assert disabling == [str(s) for s in range(1000) if TABLE.classify(Response(s), 0).disable_destination] == ["410"]
 
 
 @pytest.mark.promise("webhooks-page-true")
 def test_every_failure_means_what_the_page_says() -> None:
-    seen: dict[str, Observation] = {}
+    observations: dict[str, Observation] = {}
     for phase, fault, sent in product(Phase, Fault, (False, True)):
-        seen[f"{'yes' if sent else 'no'} {phase} {fault}"] = TransportFailure(phase, fault, sent)
+        observations[f"{'yes' if sent else 'no'} {phase} {fault}"] = TransportFailure(phase, fault, sent)
     # No connection was free: whatever else is known, the row of `pool` is meant.
-    seen[f"no {Phase.CONNECT} {NO_SLOT}"] = TransportFailure(Phase.CONNECT, Fault.TIMEOUT, False, NO_SLOT)
+    observations[f"no {Phase.CONNECT} {NO_SLOT}"] = TransportFailure(Phase.CONNECT, Fault.TIMEOUT, False, NO_SLOT)
     table = rows("Write started")
-    check(table, seen, lambda row, name: all(named(cell, word) for cell, word in zip(row, name.split(), strict=False)))
+    check(
+        table,
+        observations,
+        lambda row, name: all(cell_lists(cell, word) for cell, word in zip(row, name.split(), strict=False)),
+    )
 
 
 @pytest.mark.promise("webhooks-page-true")
-def test_whom_an_answer_makes_wait_is_what_the_page_says() -> None:
+def test_documented_throttling_scope_matches_the_code() -> None:
     table = rows("Response")
     used = set()
     for status in range(1000):
@@ -90,8 +96,10 @@ def test_whom_an_answer_makes_wait_is_what_the_page_says() -> None:
                 used.add(row[0])
                 assert row[column].startswith("the whole destination" if blocks(outcome) else "this delivery"), status
     assert len(used) == len(table)
-    unsure = OutcomeTable.build(overrides={"429": "unknown", "503": "unknown"})
-    assert not any(blocks(unsure.classify(Response(status, ((b"retry-after", b"5"),)), 0)) for status in (429, 503))
+    overridden_table = OutcomeTable.build(overrides={"429": "unknown", "503": "unknown"})
+    assert not any(
+        blocks(overridden_table.classify(Response(status, ((b"retry-after", b"5"),)), 0)) for status in (429, 503)
+    )
 
 
 @pytest.mark.promise("webhooks-page-true")
@@ -101,30 +109,30 @@ def test_the_headers_are_those_of_the_request() -> None:
 
 
 @pytest.mark.promise("webhooks-page-true")
-def test_what_else_the_page_says_of_answers() -> None:
+def test_documented_override_and_duplicate_rules_match_the_code() -> None:
     table = OutcomeTable.build("200-204", 208, {"404": "retryable", "410": "retryable", "4xx": "unknown"})
-    assert meaning(table.classify(Response(226), 0)) == ("unknown", "bad_response")
-    assert meaning(table.classify(Response(208), 0)) == ("delivered", "receiver_duplicate")
-    assert meaning(table.classify(Response(404), 0))[0] == "retryable", "the narrower of two wins"
-    assert meaning(table.classify(Response(403), 0))[0] == "unknown"
+    assert kind_and_category(table.classify(Response(226), 0)) == ("unknown", "bad_response")
+    assert kind_and_category(table.classify(Response(208), 0)) == ("delivered", "receiver_duplicate")
+    assert kind_and_category(table.classify(Response(404), 0))[0] == "retryable", "the narrower of two wins"
+    assert kind_and_category(table.classify(Response(403), 0))[0] == "unknown"
     assert not table.classify(Response(410), 0).disable_destination
-    said = Response(200, ((b"webhook-duplicate", b"true"),))
-    assert meaning(TABLE.classify(said, 0)) == ("delivered", "receiver_duplicate")
+    duplicate_response = Response(200, ((b"webhook-duplicate", b"true"),))
+    assert kind_and_category(TABLE.classify(duplicate_response, 0)) == ("delivered", "receiver_duplicate")
     with pytest.raises(InvalidInput):
         OutcomeTable.build(overrides={"4xx": "deferred"})
 
 
 @pytest.mark.promise("webhooks-page-true")
-def test_the_way_to_verify_verifies() -> None:
+def test_documented_verification_example_works() -> None:
     (code,) = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
     scope: dict[str, Callable[..., bool]] = {}
     exec(code, scope)
-    old, new, other = generate_secret(), generate_secret(), generate_secret()
+    old, new, unrelated = generate_secret(), generate_secret(), generate_secret()
     signature = Signer([new, old]).sign("dlv_1", 1_000, b'{"n": 1}')
     headers = {"webhook-id": "dlv_1", "webhook-timestamp": "1000", "webhook-signature": signature}
     verified = scope["verified"]
     assert verified(old, headers, b'{"n": 1}', 1_300.0)
     assert verified(new, headers, b'{"n": 1}', 700.0)
-    assert not verified(other, headers, b'{"n": 1}', 1_000.0)
+    assert not verified(unrelated, headers, b'{"n": 1}', 1_000.0)
     assert not verified(new, headers, b'{"n":1}', 1_000.0)
     assert not verified(new, headers, b'{"n": 1}', 1_301.0)

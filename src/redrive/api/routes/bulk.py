@@ -28,14 +28,14 @@ class BulkSelection(FilterParams):
     held: Annotated[bool | None, says("Filter by whether the delivery is held.")] = None
 
 
-def _selection(caller: Caller, given: BulkSelection) -> Deliveries:
+def _build_selection(caller: Caller, request: BulkSelection) -> Deliveries:
     """Build the selection. A token's own restrictions are not filters, so an empty request selects nothing."""
-    names = [one.name for one in PARAMETERS]
-    filtered = any(getattr(given, name) not in (None, ()) for name in (*names, "state", "held"))
-    if filtered is bool(given.deliveries):
+    filter_names = [parameter.name for parameter in PARAMETERS]
+    has_filter = any(getattr(request, name) not in (None, ()) for name in (*filter_names, "state", "held"))
+    if has_filter is bool(request.deliveries):
         raise InvalidInput("set either deliveries or a filter such as destination, but not both", param="deliveries")
-    return given.deliveries or DeliveryFilter(
-        **common(caller, given), dispositions=given.state or None, held=given.held
+    return request.deliveries or DeliveryFilter(
+        **common(caller, request), dispositions=request.state or None, held=request.held
     )
 
 
@@ -48,7 +48,7 @@ class RetryPreview(BulkSelection):
 
 def preview_retry(caller: Caller, given: RetryPreview) -> BulkReport:
     """Count the deliveries that an early retry would move or skip, without changing anything."""
-    return caller.app.bulk.preview_retry(_selection(caller, given), rate=given.rate, actor=caller.actor)
+    return caller.app.bulk.preview_retry(_build_selection(caller, given), rate=given.rate, actor=caller.actor)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -64,14 +64,14 @@ def retry_deliveries(caller: Caller, given: BulkRetry) -> BulkReport:
 
     No extra attempt is granted. Pauses, holds, limits and Retry-After still apply.
     """
-    seen = None if given.selected_at is None else BulkReport(given.selected_at)
-    selection = _selection(caller, given)
-    return caller.app.bulk.retry(selection, reason=given.reason, rate=given.rate, actor=caller.actor, seen=seen)
+    preview = None if given.selected_at is None else BulkReport(given.selected_at)
+    selection = _build_selection(caller, given)
+    return caller.app.bulk.retry(selection, reason=given.reason, rate=given.rate, actor=caller.actor, seen=preview)
 
 
 def preview_cancel(caller: Caller, given: BulkSelection) -> BulkReport:
     """Count the deliveries that a bulk cancellation would cancel, without changing anything."""
-    return caller.app.bulk.preview_cancel(_selection(caller, given), actor=caller.actor)
+    return caller.app.bulk.preview_cancel(_build_selection(caller, given), actor=caller.actor)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -85,14 +85,16 @@ class BulkCancel(BulkSelection):
 
 def cancel_deliveries(caller: Caller, given: BulkCancel) -> BulkReport:
     """Cancel deliveries permanently. A running delivery is cancelled unless its attempt succeeds."""
-    seen = None
+    preview = None
     if given.selected_at is not None and given.count is not None:
-        seen = BulkReport(given.selected_at, given.count)
+        preview = BulkReport(given.selected_at, given.count)
     elif (given.selected_at, given.count) != (None, None):
         raise InvalidInput(
             "selected_at and count must be sent together", param="count", hint="copy both from a preview"
         )
-    return caller.app.bulk.cancel(_selection(caller, given), reason=given.reason, actor=caller.actor, seen=seen)
+    return caller.app.bulk.cancel(
+        _build_selection(caller, given), reason=given.reason, actor=caller.actor, seen=preview
+    )
 
 
 ROUTES: Final = (

@@ -48,9 +48,9 @@ def dead_filter(
 
 def list_dead_letters(caller: Caller, given: DeadLetterQuery) -> PageResponse[DeadLetterView]:
     """List dead letters, newest first."""
-    operations, chosen = caller.app.operations, dead_filter(caller, given, given.state)
+    operations, filters = caller.app.operations, dead_filter(caller, given, given.state)
     page = operations.dead_letters(
-        chosen, after=operations.decode_cursor(given.after), limit=given.limit, actor=caller.actor
+        filters, after=operations.decode_cursor(given.after), limit=given.limit, actor=caller.actor
     )
     return PageResponse(page.items, operations.cursor(page.next))
 
@@ -72,13 +72,13 @@ def selection(
 
     Raises :class:`InvalidInput` if there are neither, so that an empty request cannot select every dead letter.
     """
-    names = [one.name for one in PARAMETERS]
-    said = [name for name in names if getattr(given, name) is not None]
+    filter_names = [parameter.name for parameter in PARAMETERS]
+    used_filters = [name for name in filter_names if getattr(given, name) is not None]
     if given.deliveries:
-        if said not in ([], ["tenant"]):
-            raise InvalidInput("deliveries cannot be combined with filters other than tenant", param=said[-1])
+        if used_filters not in ([], ["tenant"]):
+            raise InvalidInput("deliveries cannot be combined with filters other than tenant", param=used_filters[-1])
         return Selection(DeadLetterFilter(given.tenant), given.deliveries, doubts_settled, generations)
-    if not said:
+    if not used_filters:
         raise InvalidInput(
             "a selection of dead letters is required", hint="set deliveries, or a filter such as destination"
         )
@@ -98,8 +98,10 @@ class DiscardPreviewResponse:
 
 def preview_discard(caller: Caller, given: DeadLetterFilterParams) -> DiscardPreviewResponse:
     """Count the dead letters that a discard would close, without changing anything."""
-    seen = caller.app.dead_letters.preview(selection(caller, given), actor=caller.actor)
-    return DiscardPreviewResponse(seen.count, seen.digest, seen.needs_approval, seen.approver, seen.tenants)
+    preview = caller.app.dead_letters.preview(selection(caller, given), actor=caller.actor)
+    return DiscardPreviewResponse(
+        preview.count, preview.digest, preview.needs_approval, preview.approver, preview.tenants
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -112,9 +114,13 @@ class DiscardApproval(DeadLetterFilterParams):
 
 def approve_discard(caller: Caller, given: DiscardApproval) -> DiscardPreviewResponse:
     """Allow a different user to discard exactly these dead letters."""
-    chosen, preview = selection(caller, given), None if given.digest is None else DiscardPreview(0, given.digest)
-    seen = caller.app.dead_letters.approve_discard(chosen, reason=given.reason, actor=caller.actor, seen=preview)
-    return DiscardPreviewResponse(seen.count, seen.digest, seen.needs_approval, seen.approver, seen.tenants)
+    dead_letters, preview = selection(caller, given), None if given.digest is None else DiscardPreview(0, given.digest)
+    approval = caller.app.dead_letters.approve_discard(
+        dead_letters, reason=given.reason, actor=caller.actor, seen=preview
+    )
+    return DiscardPreviewResponse(
+        approval.count, approval.digest, approval.needs_approval, approval.approver, approval.tenants
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -135,13 +141,15 @@ class DiscardResponse:
 
 def discard_dead_letters(caller: Caller, given: DiscardRequest) -> DiscardResponse:
     """Close dead letters permanently, so that they cannot be replayed. Their history is kept."""
-    chosen = selection(caller, given)
-    letters = caller.app.dead_letters
-    seen = letters.preview(chosen, actor=caller.actor)
-    if given.digest is not None and given.digest != seen.digest:
+    requested_selection = selection(caller, given)
+    dead_letters = caller.app.dead_letters
+    preview = dead_letters.preview(requested_selection, actor=caller.actor)
+    if given.digest is not None and given.digest != preview.digest:
         raise Conflict("the selection has changed since the preview", param="digest", hint="request a new preview")
-    closed = letters.discard(chosen, reason=given.reason, actor=caller.actor, applied=given.applied, seen=seen)
-    return DiscardResponse(closed)
+    closed_count = dead_letters.discard(
+        requested_selection, reason=given.reason, actor=caller.actor, applied=given.applied, seen=preview
+    )
+    return DiscardResponse(closed_count)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -166,14 +174,14 @@ class CorrectionResponse:
 
 def correct_delivery(caller: Caller, given: CorrectionRequest) -> CorrectionResponse:
     """Close a dead letter and enqueue a new delivery, with a new ID and a corrected payload."""
-    made = caller.app.dead_letters.correct(
+    delivery_id = caller.app.dead_letters.correct(
         given.delivery,
         given.payload if given.payload_base64 is None else given.payload_base64,
         reason=given.reason,
         actor=caller.actor,
         doubts_settled=given.doubts_settled,
     )
-    return CorrectionResponse(made)
+    return CorrectionResponse(delivery_id)
 
 
 ROUTES: Final = (

@@ -17,7 +17,7 @@ from redrive.ledger.records import DeliveryView
 from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing
 
-_STATE: Final = one_of({one.label: one for one in Disposition})
+_STATE: Final = one_of({state.label: state for state in Disposition})
 State = Annotated[Disposition, FieldFormat(_STATE.schema, _STATE.read)]
 
 

@@ -36,7 +36,7 @@ def list_destinations(caller: Caller, given: DestinationQuery) -> PageResponse[D
     """
     tenant = caller.unaliased(given.tenant)
     destinations = caller.app.destinations.list(tenant=tenant, removed=given.removed, actor=caller.actor)
-    return page_of(destinations, given, lambda each: f"{each.tenant} {each.name} {each.destination_id}")
+    return page_of(destinations, given, lambda row: f"{row.tenant} {row.name} {row.destination_id}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,8 +52,8 @@ def show_destination(caller: Caller, given: DestinationRequest) -> TaggedRespons
     return _tagged(caller.app.destinations.get(given.destination, tenant=given.tenant, actor=caller.actor))
 
 
-def _tagged(found: Destination) -> TaggedResponse[Destination]:
-    return TaggedResponse(found, found.etag)
+def _tagged(destination: Destination) -> TaggedResponse[Destination]:
+    return TaggedResponse(destination, destination.etag)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,9 +75,11 @@ def add_destination(caller: Caller, given: NewDestination) -> TaggedResponse[Des
     if not isinstance(given.settings.get("url"), str):
         raise InvalidInput("a destination needs a url", param="settings.url")
     base = DestinationSettings(given.settings["url"])
-    registry, settings = caller.app.destinations, changed(base, given.settings)
+    destinations, settings = caller.app.destinations, changed(base, given.settings)
     with in_settings():
-        return _tagged(registry.add(given.name, settings, tenant=given.tenant, actor=caller.actor, reason=given.reason))
+        return _tagged(
+            destinations.add(given.name, settings, tenant=given.tenant, actor=caller.actor, reason=given.reason)
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -93,13 +95,13 @@ def change_destination(caller: Caller, given: DestinationChange) -> TaggedRespon
 
     Existing deliveries keep their original retry policy. Send If-Match to detect concurrent changes.
     """
-    registry = caller.app.destinations
-    stored = registry.get(given.destination, tenant=given.tenant, actor=caller.actor)
-    check_match(caller, stored.etag, "the destination")
-    settings = changed(stored.settings, given.settings)
+    destinations = caller.app.destinations
+    destination = destinations.get(given.destination, tenant=given.tenant, actor=caller.actor)
+    check_match(caller, destination.etag, "the destination")
+    settings = changed(destination.settings, given.settings)
     with in_settings():
-        updated = registry.update(
-            stored.destination_id, settings, actor=caller.actor, reason=given.reason, current=stored.settings
+        updated = destinations.update(
+            destination.destination_id, settings, actor=caller.actor, reason=given.reason, current=destination.settings
         )
     return _tagged(updated)
 
@@ -184,8 +186,8 @@ class EventSchema:
 
 def list_schemas(caller: Caller, given: PageParams) -> PageResponse[EventSchema]:
     """List the payload schemas of event types."""
-    found = (_with_etag(name, schema) for name, schema in caller.app.destinations.schemas(actor=caller.actor).items())
-    return page_of(found, given, lambda one: one.event_type)
+    schemas = (_with_etag(name, schema) for name, schema in caller.app.destinations.schemas(actor=caller.actor).items())
+    return page_of(schemas, given, lambda entry: entry.event_type)
 
 
 def _with_etag(event_type: str, schema: Any) -> EventSchema:
@@ -212,11 +214,11 @@ def set_schema(caller: Caller, given: NewSchema) -> EventSchema:
 
 
 def _set_schema(caller: Caller, event_type: str, schema: str | None, reason: str | None) -> None:
-    found = caller.app.destinations.schemas(actor=caller.actor).get(event_type)
-    is_missing = found is None and caller.if_match != schema_etag(None)
-    check_match(caller, None if is_missing else schema_etag(found), "the schema")
-    current = ... if caller.if_match is None else found
-    caller.app.destinations.set_schema(event_type, schema, actor=caller.actor, reason=reason, current=current)
+    stored_schema = caller.app.destinations.schemas(actor=caller.actor).get(event_type)
+    is_missing = stored_schema is None and caller.if_match != schema_etag(None)
+    check_match(caller, None if is_missing else schema_etag(stored_schema), "the schema")
+    expected_schema = ... if caller.if_match is None else stored_schema
+    caller.app.destinations.set_schema(event_type, schema, actor=caller.actor, reason=reason, current=expected_schema)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

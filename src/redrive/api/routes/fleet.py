@@ -77,22 +77,22 @@ class OverviewResponse(Record):
 def show_overview(caller: Caller, given: OverviewQuery) -> OverviewResponse:
     """Get a health overview: the most serious problem, the backlog and the affected destinations."""
     tenant = lookup.only_tenant(caller.actor, given.tenant)
-    found = Overview(caller.app.ledger).situation(duration_us(given.lately or "24h", "lately"), tenant=tenant)
+    overview = Overview(caller.app.ledger).situation(duration_us(given.lately or "24h", "lately"), tenant=tenant)
     states = (
         DestinationState(
-            destination=one.destination,
-            name=one.name,
-            does=one.does.label,
-            since_at=one.since_at,
-            until_at=one.until_at,
-            why=one.why,
-            waits=one.waits,
-            more=one.more,
-            dead=one.total,
+            destination=status.destination,
+            name=status.name,
+            does=status.does.label,
+            since_at=status.since_at,
+            until_at=status.until_at,
+            why=status.why,
+            waits=status.waits,
+            more=status.more,
+            dead=status.total,
         )
-        for one in found.standings
+        for status in overview.standings
     )
-    return OverviewResponse(found.cause, found.due, found.oldest_due_us, found.running, tuple(states))
+    return OverviewResponse(overview.cause, overview.due, overview.oldest_due_us, overview.running, tuple(states))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

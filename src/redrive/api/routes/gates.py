@@ -24,7 +24,7 @@ from redrive.operations.naming import Naming
 from redrive.operations.pausing import Pausing
 
 T = TypeVar("T")
-_NUMBERS: Final = {kind.label: int(kind) for kind in GateKind}
+_KIND_ORDER: Final = {kind.label: int(kind) for kind in GateKind}
 
 
 class PauseAgeMode(enum.StrEnum):
@@ -43,8 +43,8 @@ class PauseQuery(PageParams):
 
 def list_pauses(caller: Caller, given: PauseQuery) -> PageResponse[PauseView]:
     """List active pauses."""
-    found = caller.app.operations.pausing.active_pauses(tenant=given.tenant, actor=caller.actor).pauses
-    return page_of(found, given, lambda one: f"{iso(one.paused_at)} {one.kind} {one.name}")
+    pauses = caller.app.operations.pausing.active_pauses(tenant=given.tenant, actor=caller.actor).pauses
+    return page_of(pauses, given, lambda view: f"{iso(view.paused_at)} {view.kind} {view.name}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,7 +63,7 @@ class NewPause:
 def pause(caller: Caller, given: NewPause) -> PauseView:
     """Pause a scope on all workers immediately. Running attempts finish."""
     return caller.app.operations.pausing.pause(
-        _known(caller, given.gate),
+        _resolve_gate(caller, given.gate),
         reason=given.reason,
         actor=caller.actor,
         for_us=None if given.lasts is None else duration_us(given.lasts, "lasts"),
@@ -87,7 +87,9 @@ def resume(caller: Caller, given: ResumeRequest) -> PauseView:
     time.
     """
     pausing = caller.app.operations.pausing
-    return _at(caller, given.gate, lambda gate: pausing.resume(gate, reason=given.reason, actor=caller.actor))
+    return _apply_to_gate(
+        caller, given.gate, lambda gate: pausing.resume(gate, reason=given.reason, actor=caller.actor)
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,28 +111,34 @@ class InDoubtResponse:
 def count_in_doubt(caller: Caller, given: InDoubtQuery) -> InDoubtResponse:
     """Count a scope's waiting deliveries that may already have taken effect and will be retried."""
     pausing = caller.app.operations.pausing
-    found = _at(caller, given.gate, lambda gate: pausing.in_doubt(gate, actor=caller.actor, paused=given.paused))
-    return InDoubtResponse(None, False) if found is None else InDoubtResponse(found.count, found.more)
+    unknown_count = _apply_to_gate(
+        caller, given.gate, lambda gate: pausing.in_doubt(gate, actor=caller.actor, paused=given.paused)
+    )
+    return (
+        InDoubtResponse(None, False)
+        if unknown_count is None
+        else InDoubtResponse(unknown_count.count, unknown_count.more)
+    )
 
 
-def _known(caller: Caller, gate: Gate) -> Gate:
+def _resolve_gate(caller: Caller, gate: Gate) -> Gate:
     """Resolve a scope. Raises :class:`NotFound` for an unknown name, since pausing it would have no effect."""
-    meant = caller.app.operations.naming.resolve(gate, actor=caller.actor)
-    if not meant.seen[0]:
-        close = None if meant.near is None else f"did you mean {meant.near}?"
-        raise NotFound(f"unknown {gate}", param="gate.name", hint=close)
-    return meant.gates[0]
+    resolution = caller.app.operations.naming.resolve(gate, actor=caller.actor)
+    if not resolution.seen[0]:
+        suggestion = None if resolution.near is None else f"did you mean {resolution.near}?"
+        raise NotFound(f"unknown {gate}", param="gate.name", hint=suggestion)
+    return resolution.gates[0]
 
 
-def _at(caller: Caller, gate: Gate, act: Callable[[Gate], T]) -> T:
-    """Call ``act`` on each scope that the name may refer to, until one does not raise :class:`NotFound`."""
-    missing: list[NotFound] = []
-    for one in caller.app.operations.naming.resolve(gate, actor=caller.actor).gates:
+def _apply_to_gate(caller: Caller, gate: Gate, action: Callable[[Gate], T]) -> T:
+    """Call ``action`` on each scope that the name may refer to, until one does not raise :class:`NotFound`."""
+    not_found_errors: list[NotFound] = []
+    for candidate in caller.app.operations.naming.resolve(gate, actor=caller.actor).gates:
         try:
-            return act(one)
+            return action(candidate)
         except NotFound as exc:
-            missing.append(exc)
-    raise missing[0]
+            not_found_errors.append(exc)
+    raise not_found_errors[0]
 
 
 # Limits
@@ -147,22 +155,22 @@ def _etag(limit: Limit) -> str:
     return f'"{limit.digest}"'
 
 
-def _tagged(view: GateView) -> LimitResponse:
-    shown = {each.name: getattr(view, each.name) for each in fields(GateView)}
-    return LimitResponse(**shown, etag=_etag(view.limit))
+def _with_etag(view: GateView) -> LimitResponse:
+    attributes = {field.name: getattr(view, field.name) for field in fields(GateView)}
+    return LimitResponse(**attributes, etag=_etag(view.limit))
 
 
 def list_limits(caller: Caller, given: PageParams) -> PageResponse[LimitResponse]:
     """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed."""
-    found = map(_tagged, caller.app.limits.list(actor=caller.actor))
-    return page_of(found, given, lambda one: f"{_NUMBERS[one.kind]} {one.name}")
+    limits = map(_with_etag, caller.app.limits.list(actor=caller.actor))
+    return page_of(limits, given, lambda view: f"{_KIND_ORDER[view.kind]} {view.name}")
 
 
-def _limit(caller: Caller, gate: Gate) -> Limit | None:
+def _current_limit(caller: Caller, gate: Gate) -> Limit | None:
     """Return the scope's current limit for comparison with If-Match, or None if the header is absent."""
     if caller.if_match is None:
         return None
-    return next((one.limit for one in caller.app.limits.list(actor=caller.actor) if one.gate == gate), Limit())
+    return next((view.limit for view in caller.app.limits.list(actor=caller.actor) if view.gate == gate), Limit())
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,18 +184,22 @@ class BlockedScopeResponse:
 
 def list_closed_gates(caller: Caller, given: EmptyRequest) -> PageResponse[BlockedScopeResponse]:
     """List the scopes that are blocked or whose circuit breaker has tripped, with explanations."""
-    found = caller.app.limits.list(actor=caller.actor)
-    texts = caller.app.insight.describe_blocks(found, caller.now, actor=caller.actor)
+    views = caller.app.limits.list(actor=caller.actor)
+    explanations = caller.app.insight.describe_blocks(views, caller.now, actor=caller.actor)
     return PageResponse(
-        [BlockedScopeResponse(view.kind, view.name, text) for view, text in zip(found, texts, strict=True) if text]
+        [
+            BlockedScopeResponse(view.kind, view.name, text)
+            for view, text in zip(views, explanations, strict=True)
+            if text
+        ]
     )
 
 
-_FULL: Final = one_of({one.label: one for one in WhenFull})
+_WHEN_FULL: Final = one_of({action.label: action for action in WhenFull})
 Full = Annotated[
-    WhenFull, FieldFormat(_FULL.schema, _FULL.read), says("Action for an enqueue that exceeds `max_waiting`.")
+    WhenFull, FieldFormat(_WHEN_FULL.schema, _WHEN_FULL.read), says("Action for an enqueue that exceeds `max_waiting`.")
 ]
-_CHANGES: Final = ("rate", "burst", "concurrency", "weight", "max_waiting")
+_LIMIT_FIELDS: Final = ("rate", "burst", "concurrency", "weight", "max_waiting")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -210,19 +222,21 @@ def set_limit(caller: Caller, given: NewLimit) -> LimitResponse:
 
     Omitted limits are kept. Throttled deliveries do not use up attempts. Send If-Match to detect concurrent changes.
     """
-    changes = {name: value for name in (*_CHANGES, "when_full") if (value := getattr(given, name)) is not None}
+    changes = {name: value for name in (*_LIMIT_FIELDS, "when_full") if (value := getattr(given, name)) is not None}
     for name in given.without:
-        if name not in _CHANGES or name in changes:
+        if name not in _LIMIT_FIELDS or name in changes:
             raise InvalidInput(
-                f"without may only list limits that this request does not set, from: {', '.join(_CHANGES)}",
+                f"without may only list limits that this request does not set, from: {', '.join(_LIMIT_FIELDS)}",
                 param="without",
             )
         changes[name] = 1 if name == "weight" else None
     gate = caller.app.operations.naming.resolve(given.gate, actor=caller.actor).gates[0]
-    seen = _limit(caller, gate)
-    if seen is not None:
-        check_match(caller, _etag(seen), "the limit")
-    return _tagged(caller.app.limits.set(gate, reason=given.reason, actor=caller.actor, seen=seen, **changes))
+    current_limit = _current_limit(caller, gate)
+    if current_limit is not None:
+        check_match(caller, _etag(current_limit), "the limit")
+    return _with_etag(
+        caller.app.limits.set(gate, reason=given.reason, actor=caller.actor, seen=current_limit, **changes)
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -245,13 +259,13 @@ def clear_limits(caller: Caller, given: ClearLimitRequest) -> ClearLimitResponse
     """Remove the limits that an operator set on a scope, and restore the configured ones, if any."""
 
     def clear(gate: Gate) -> ClearLimitResponse:
-        seen = _limit(caller, gate)
-        if seen is not None and not seen.empty:  # with no limit, NotFound moves on to the next scope
-            check_match(caller, _etag(seen), "the limit")
-        caller.app.limits.clear(gate, reason=given.reason, actor=caller.actor, seen=seen)
+        current_limit = _current_limit(caller, gate)
+        if current_limit is not None and not current_limit.empty:  # with no limit, NotFound moves on to the next scope
+            check_match(caller, _etag(current_limit), "the limit")
+        caller.app.limits.clear(gate, reason=given.reason, actor=caller.actor, seen=current_limit)
         return ClearLimitResponse(gate.kind.label, gate.name)
 
-    return _at(caller, given.gate, clear)
+    return _apply_to_gate(caller, given.gate, clear)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -265,11 +279,11 @@ class UnblockRequest:
 def unblock(caller: Caller, given: UnblockRequest) -> ClearLimitResponse:
     """Lift a block caused by responses such as 429, and close the scope's circuit breaker."""
 
-    def let_go(gate: Gate) -> ClearLimitResponse:
+    def unblock_gate(gate: Gate) -> ClearLimitResponse:
         caller.app.limits.unblock(gate, reason=given.reason, actor=caller.actor)
         return ClearLimitResponse(gate.kind.label, gate.name)
 
-    return _at(caller, given.gate, let_go)
+    return _apply_to_gate(caller, given.gate, unblock_gate)
 
 
 ROUTES: Final = (

@@ -22,7 +22,7 @@ from redrive.ledger.queries.criteria import (
 T = TypeVar("T")
 Past = Annotated[
     int | None,
-    FieldFormat({"type": "string"}, lambda value, where, caller: _past(value, where, caller)),
+    FieldFormat({"type": "string"}, lambda value, param, caller: _parse_past_time(value, param, caller)),
 ]
 Limit = Annotated[int, says("Maximum number of items to return.", minimum=1, maximum=1000)]
 After = Annotated[str | None, says("Pagination cursor: the `next` value of the previous page.")]
@@ -30,8 +30,8 @@ Reason = Annotated[str, says("Explanation for the audit log.", minLength=1, maxL
 WhyNot = Annotated[str | None, says("Explanation for the audit log.", minLength=1, maxLength=4000)]
 
 
-def _past(value: Any, where: str, caller: Caller) -> int | None:
-    return None if value is None else read_past(read_text(value, where, caller), caller.now, where)
+def _parse_past_time(value: Any, param: str, caller: Caller) -> int | None:
+    return None if value is None else read_past(read_text(value, param, caller), caller.now, param)
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,9 +52,9 @@ def page_of(found: Iterable[T], given: PageParams, order: Callable[[T], str]) ->
 
     ``order`` returns a unique sort key. The last item's key is the cursor, which stays valid if that item is deleted.
     """
-    rest = sorted((one for one in found if given.after is None or order(one) > given.after), key=order)
-    more = len(rest) > given.limit
-    return PageResponse(rest[: given.limit], order(rest[given.limit - 1]) if more else None)
+    remaining = sorted((item for item in found if given.after is None or order(item) > given.after), key=order)
+    has_more = len(remaining) > given.limit
+    return PageResponse(remaining[: given.limit], order(remaining[given.limit - 1]) if has_more else None)
 
 
 def check_match(caller: Caller, etag: str | None, what: str) -> None:
@@ -65,8 +65,8 @@ def check_match(caller: Caller, etag: str | None, what: str) -> None:
     if caller.if_match is None:
         return
     # A compressing proxy marks ETags as weak. They still identify the same version of the resource.
-    wanted = {tag.strip().removeprefix("W/") for tag in caller.if_match.split(",")}
-    if etag is None or not wanted & {"*", etag}:
+    accepted_etags = {tag.strip().removeprefix("W/") for tag in caller.if_match.split(",")}
+    if etag is None or not accepted_etags & {"*", etag}:
         raise PreconditionFailed(
             f"{what} has changed and does not match If-Match",
             param="if-match",
@@ -74,7 +74,7 @@ def check_match(caller: Caller, etag: str | None, what: str) -> None:
         )
 
 
-_TYPES: Final[dict[str, Any]] = {"redrive": RedriveId | None}
+_TYPE_OVERRIDES: Final[dict[str, Any]] = {"redrive": RedriveId | None}
 """Filter parameters with a parser of their own."""
 
 
@@ -88,16 +88,18 @@ class TenantFilter:
 def with_filters(of: type[DeliveryFilter | DeadLetterFilter]) -> Callable[[type[T]], type[T]]:
     """Return a decorator that adds a field for each shared filter parameter. Place it below ``@dataclass``."""
 
-    def decorate(request: type[T]) -> type[T]:
-        added = {}
-        for one in PARAMETERS:
-            if not hasattr(TenantFilter, one.name):
-                kind: Any = _TYPES.get(one.name, Past if one.kind is datetime else one.kind | None)
-                bounds = {"minimum": 0, "maximum": one.maximum} if one.kind is int else {}
-                added[one.name] = Annotated[kind, says(f"{one.describe(of)}.", **bounds)]
-                setattr(request, one.name, None)
-        request.__annotations__ = {**added, **request.__annotations__}
-        return request
+    def decorate(request_class: type[T]) -> type[T]:
+        annotations = {}
+        for parameter in PARAMETERS:
+            if not hasattr(TenantFilter, parameter.name):
+                hint: Any = _TYPE_OVERRIDES.get(
+                    parameter.name, Past if parameter.kind is datetime else parameter.kind | None
+                )
+                bounds = {"minimum": 0, "maximum": parameter.maximum} if parameter.kind is int else {}
+                annotations[parameter.name] = Annotated[hint, says(f"{parameter.describe(of)}.", **bounds)]
+                setattr(request_class, parameter.name, None)
+        request_class.__annotations__ = {**annotations, **request_class.__annotations__}
+        return request_class
 
     return decorate
 

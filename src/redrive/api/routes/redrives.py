@@ -24,7 +24,7 @@ from redrive.recovery.resend import Resend
 
 Pace = Annotated[
     Rate,
-    FieldFormat({"type": "string"}, lambda value, where, caller: Rate.parse(read_text(value, where, caller))),
+    FieldFormat({"type": "string"}, lambda value, param, caller: Rate.parse(read_text(value, param, caller))),
     says("Replay rate, such as `10/s` or `100/min`."),
 ]
 Canary = Annotated[
@@ -64,8 +64,8 @@ class ReplayPreview(ReplaySelectionParams):
 
 def preview_redrive(caller: Caller, given: ReplayPreview) -> PlanPreview:
     """Preview which dead letters a replay would include and exclude, without changing anything."""
-    chosen = selection(caller, given, doubts_settled=given.doubts_settled, generations=given.generations)
-    return caller.app.plans.preview(chosen, actor=caller.actor, unpaused=given.unpaused)
+    dead_letters = selection(caller, given, doubts_settled=given.doubts_settled, generations=given.generations)
+    return caller.app.plans.preview(dead_letters, actor=caller.actor, unpaused=given.unpaused)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -84,10 +84,10 @@ class NewRedrive(ReplaySelectionParams):
 
 def previewed(caller: Caller, chosen: Selection | Resend, digest: str | None) -> PlanPreview:
     """Preview a selection again. Raise :class:`Conflict` if it no longer has the digest that the caller saw."""
-    found = caller.app.plans.preview(chosen, actor=caller.actor)
-    if digest is not None and digest != found.digest:
+    preview = caller.app.plans.preview(chosen, actor=caller.actor)
+    if digest is not None and digest != preview.digest:
         raise Conflict("the selection has changed since the preview", param="digest", hint="request a new preview")
-    return found
+    return preview
 
 
 def plan_redrive(caller: Caller, given: NewRedrive) -> RedriveView:
@@ -95,14 +95,14 @@ def plan_redrive(caller: Caller, given: NewRedrive) -> RedriveView:
 
     Nothing is sent until the plan is started. If `awaits_approval` is true, a second person must approve it first.
     """
-    chosen = selection(caller, given, doubts_settled=given.doubts_settled, generations=given.generations)
-    how = Pacing(given.rate, given.canary, given.halt_percent, given.attempts)
+    dead_letters = selection(caller, given, doubts_settled=given.doubts_settled, generations=given.generations)
+    pacing = Pacing(given.rate, given.canary, given.halt_percent, given.attempts)
     return caller.app.plans.create(
-        chosen,
+        dead_letters,
         reason=given.reason,
         actor=caller.actor,
-        pacing=how,
-        seen=previewed(caller, chosen, given.digest),
+        pacing=pacing,
+        seen=previewed(caller, dead_letters, given.digest),
         start=given.start,
         attended=given.attended,
     )
@@ -141,8 +141,8 @@ class ReplayItemQuery:
 
 def list_redrive_items(caller: Caller, given: ReplayItemQuery) -> PageResponse[ReplayItem]:
     """List a replay's deliveries with their outcomes, oldest first."""
-    found, following = caller.app.plans.items(given.redrive, actor=caller.actor, after=given.after, limit=given.limit)
-    return PageResponse(found, following)
+    items, next_cursor = caller.app.plans.items(given.redrive, actor=caller.actor, after=given.after, limit=given.limit)
+    return PageResponse(items, next_cursor)
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,15 +163,15 @@ def show_approval_rule(caller: Caller, given: EmptyRequest) -> TaggedResponse[Ap
 
 
 def _tagged(rules: RecoveryRules) -> TaggedResponse[ApprovalRule]:
-    over = rules.approve_over
-    others = (
+    threshold = rules.approve_over
+    other_fields = (
         rules.approve_discard_over,
         tuple(sorted(rules.proof_for)),
         rules.good_for,
         rules.operator,
         rules.approver,
     )
-    return TaggedResponse(ApprovalRule(over, *others), threshold_etag(over))
+    return TaggedResponse(ApprovalRule(threshold, *other_fields), threshold_etag(threshold))
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,12 +193,14 @@ def set_approval_rule(caller: Caller, given: NewApprovalRule) -> TaggedResponse[
 
     The threshold applies to all users and overrides their configuration. Send If-Match to detect concurrent changes.
     """
-    over, seen = given.approve_over, None
+    threshold, current_rules = given.approve_over, None
     if caller.if_match is not None:
-        seen = caller.app.plans.rules(actor=caller.actor)
-        check_match(caller, _tagged(seen).etag, "the approval threshold")
-    rules = RecoveryRules.parse({"approve_over": int(over) if over.isdecimal() else over})
-    caller.app.plans.set_approval_threshold(rules.approve_over, reason=given.reason, actor=caller.actor, seen=seen)
+        current_rules = caller.app.plans.rules(actor=caller.actor)
+        check_match(caller, _tagged(current_rules).etag, "the approval threshold")
+    rules = RecoveryRules.parse({"approve_over": int(threshold) if threshold.isdecimal() else threshold})
+    caller.app.plans.set_approval_threshold(
+        rules.approve_over, reason=given.reason, actor=caller.actor, seen=current_rules
+    )
     return show_approval_rule(caller, EmptyRequest())
 
 

@@ -37,12 +37,12 @@ class ResendSelection(TenantFilter):
     ] = False
 
 
-def _selection(caller: Caller, given: ResendSelection) -> Resend:
-    filters = {name: value for name in FILTERS if (value := getattr(given, name)) is not None}
-    if given.deliveries and given.tenant is not None:  # the IDs must belong to that tenant
+def _build_selection(caller: Caller, request: ResendSelection) -> Resend:
+    filters = {name: value for name in FILTERS if (value := getattr(request, name)) is not None}
+    if request.deliveries and request.tenant is not None:  # the IDs must belong to that tenant
         caller.actor = caller.actor.within(filters.pop("tenant"))
-    overrides = {name: getattr(given, name) for name in OVERRIDES}
-    return Resend(deliveries=given.deliveries, backfill=given.backfill, **overrides, **filters)
+    overrides = {name: getattr(request, name) for name in OVERRIDES}
+    return Resend(deliveries=request.deliveries, backfill=request.backfill, **overrides, **filters)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,8 +54,8 @@ class ResendPreview(ResendSelection):
 
 def preview_resend(caller: Caller, given: ResendPreview) -> PlanPreview:
     """Preview a resend or backfill without changing anything. Each group's `category` is an event type."""
-    chosen = _selection(caller, given)
-    return caller.app.plans.preview(chosen, actor=caller.actor, unpaused=given.unpaused)
+    selection = _build_selection(caller, given)
+    return caller.app.plans.preview(selection, actor=caller.actor, unpaused=given.unpaused)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,13 +76,13 @@ def plan_resend(caller: Caller, given: NewResend) -> RedriveView:
 
     Each event gets a new delivery ID, so receivers process it again. Manage the plan under `/redrives`.
     """
-    chosen = _selection(caller, given)
+    selection = _build_selection(caller, given)
     return caller.app.plans.create(
-        chosen,
+        selection,
         reason=given.reason,
         actor=caller.actor,
         pacing=Pacing(given.rate, given.canary, given.halt_percent, given.attempts),
-        seen=previewed(caller, chosen, given.digest),
+        seen=previewed(caller, selection, given.digest),
         start=given.start,
     )
 

@@ -32,10 +32,10 @@ class OccurrenceQuery:
 def list_schedule_runs(caller: Caller, given: OccurrenceQuery) -> PageResponse[OccurrenceView]:
     """List a schedule's due times, newest first, each with its run or the reason it was skipped."""
     before = None if given.after is None else utc_us(given.after)
-    found = caller.app.schedules.history(
+    runs = caller.app.schedules.history(
         given.schedule, decision=given.decision, limit=given.limit, before=before, actor=caller.actor
     )
-    return PageResponse(found, iso(found[-1].due_at) if len(found) == given.limit else None)
+    return PageResponse(runs, iso(runs[-1].due_at) if len(runs) == given.limit else None)
 
 
 # Sweeps
@@ -50,8 +50,8 @@ class SweepQuery(PageParams):
 
 def list_sweeps(caller: Caller, given: SweepQuery) -> PageResponse[SweepView]:
     """List cleanup sweeps, newest first."""
-    found = caller.app.sweeps.latest(given.policy, given.limit, after=given.after, actor=caller.actor)
-    return PageResponse(found, found[-1].id if len(found) == given.limit else None)
+    sweeps = caller.app.sweeps.latest(given.policy, given.limit, after=given.after, actor=caller.actor)
+    return PageResponse(sweeps, sweeps[-1].id if len(sweeps) == given.limit else None)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,8 +66,10 @@ class SweepPlan:
 
 def preview_sweep(caller: Caller, given: SweepPlan) -> PageResponse[TenantBacklog]:
     """Count each tenant's expired rows and those under a legal hold, without deleting anything."""
-    found = list(islice(caller.app.sweeps.plan(given.policy, given.at, given.after, actor=caller.actor), given.limit))
-    return PageResponse(found, found[-1].tenant if len(found) == given.limit else None)
+    tenant_counts = list(
+        islice(caller.app.sweeps.plan(given.policy, given.at, given.after, actor=caller.actor), given.limit)
+    )
+    return PageResponse(tenant_counts, tenant_counts[-1].tenant if len(tenant_counts) == given.limit else None)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,8 +83,8 @@ class SweepTenants:
 
 def list_sweep_tenants(caller: Caller, given: SweepTenants) -> PageResponse[TenantView]:
     """List a sweep's results by tenant."""
-    found = list(islice(caller.app.sweeps.tenants(given.sweep, given.after, actor=caller.actor), given.limit))
-    return PageResponse(found, found[-1].tenant if len(found) == given.limit else None)
+    tenants = list(islice(caller.app.sweeps.tenants(given.sweep, given.after, actor=caller.actor), given.limit))
+    return PageResponse(tenants, tenants[-1].tenant if len(tenants) == given.limit else None)
 
 
 ROUTES: Final = (

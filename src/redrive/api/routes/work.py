@@ -40,7 +40,7 @@ _KEY: Final = FieldFormat(
             {"type": "object", "properties": {"hex": {"type": "string"}}, "required": ["hex"]},
         ]
     },
-    lambda value, where, caller: read_key(value, where),
+    lambda value, param, caller: read_key(value, param),
 )
 JsonKey = Annotated[
     Any,
@@ -52,14 +52,14 @@ JsonKey = Annotated[
 ]
 Time = Annotated[
     str | None,
-    FieldFormat({"type": "string"}, lambda value, where, caller: _time(value, where)),
+    FieldFormat({"type": "string"}, lambda value, param, caller: _parse_duration(value, param)),
     says("Duration, such as `15m`, `1h30m` or `2d`."),
 ]
 
 
-def _time(value: Any, where: str) -> str | None:
+def _parse_duration(value: Any, param: str) -> str | None:
     if value is not None and (not isinstance(value, str) or len(value) > 100):
-        raise InvalidInput(f"{where} must be a duration string", param=where, hint="for example: 15m")
+        raise InvalidInput(f"{param} must be a duration string", param=param, hint="for example: 15m")
     return value
 
 
@@ -73,7 +73,7 @@ def decoded(payload_base64: str, param: str = "payload_base64") -> bytes:
 
 Base64 = Annotated[
     bytes | None,
-    FieldFormat({"type": "string"}, lambda value, where, caller: None if value is None else decoded(value, where)),
+    FieldFormat({"type": "string"}, lambda value, param, caller: None if value is None else decoded(value, param)),
 ]
 """A binary payload. It is limited by ``max_payload`` instead of the maximum length of a string parameter."""
 
@@ -115,27 +115,29 @@ async def publish_events(caller: Caller, given: NewEvents) -> PageResponse[Publi
     Publishing is idempotent: repeating an event ID returns the original result. If the payload differs, the API returns
     409 and publishes nothing.
     """
-    events = _each(given.events, "events", _event)
+    events = _convert_each(given.events, "events", _to_event)
     try:
-        with once(repeatable=not any(one.unique for one in given.events)):
-            made = await caller.app.publish_many_async(events)
+        with once(repeatable=not any(event.unique for event in given.events)):
+            results = await caller.app.publish_many_async(events)
     except InvalidInput as exc:
-        raise _with_index(exc, events, "events", lambda one: prepare_event(one, caller.app.max_payload_bytes)) from None
-    return PageResponse([PublishedEvent(one.event_id, one.created, one.deliveries) for one in made])
+        raise _with_index(
+            exc, events, "events", lambda event: prepare_event(event, caller.app.max_payload_bytes)
+        ) from None
+    return PageResponse([PublishedEvent(result.event_id, result.created, result.deliveries) for result in results])
 
 
-def _event(given: NewEvent) -> Event:
-    payload = given.payload
-    if given.payload_base64 is not None:
-        payload = given.payload_base64
-    elif isinstance(payload, str) and is_json_type(given.content_type):
+def _to_event(request: NewEvent) -> Event:
+    payload = request.payload
+    if request.payload_base64 is not None:
+        payload = request.payload_base64
+    elif isinstance(payload, str) and is_json_type(request.content_type):
         payload = canonical_json(payload)
-    identity = _identity(given.event_id, given.unique, "event_id")
-    rest = (given.scope, given.content_type, given.occurred_at)
-    return Event(given.event_type, payload, identity, given.tenant, *rest)
+    identity = _idempotency_key(request.event_id, request.unique, "event_id")
+    other_fields = (request.scope, request.content_type, request.occurred_at)
+    return Event(request.event_type, payload, identity, request.tenant, *other_fields)
 
 
-def _identity(key: Key, unique: bool, param: str) -> Key | Unique:
+def _idempotency_key(key: Key, unique: bool, param: str) -> Key | Unique:
     if (key is None) is not unique:
         raise InvalidInput(f"set exactly one of {param} and unique", param=param)
     return UNIQUE if unique else key
@@ -161,11 +163,13 @@ class RetryPolicy:
 
     def over(self, base: Policy) -> Policy:
         """Return a copy of the retry policy ``base`` with the values given in this request applied."""
-        given = {each.name: value for each in fields(self) if (value := getattr(self, each.name)) is not None}
-        if {each.name for each in fields(self)} - given.keys() == {"count_throttled"}:
-            given["count_throttled"] = False  # a complete policy omits this option when it is off
+        overrides = {
+            attribute.name: value for attribute in fields(self) if (value := getattr(self, attribute.name)) is not None
+        }
+        if {attribute.name for attribute in fields(self)} - overrides.keys() == {"count_throttled"}:
+            overrides["count_throttled"] = False  # a complete policy omits this option when it is off
         try:
-            return replace(base, **given)
+            return replace(base, **overrides)
         except ConfigError as exc:
             raise InvalidInput(exc.message, param=f"policy.{exc.param}", hint=exc.hint) from None
 
@@ -220,61 +224,63 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> PageResponse[EnqueuedJ
     """
     app = caller.app
 
-    def spec(one: NewJob) -> JobSpec:
-        if one.handler in SWEEPS:
+    def to_spec(job: NewJob) -> JobSpec:
+        if job.handler in SWEEPS:
             raise InvalidInput("sweeps cannot be enqueued as jobs", param="handler", hint="use POST /sweeps")
-        known = app.job_handlers.get(one.handler)
-        policy = None if one.policy is None else one.policy.over(JOBS if known is None else known.policy)
-        key = _identity(one.key, one.unique, "key")
-        rest = (one.tenant, one.scope, one.destination, one.delay, one.at, one.priority)
+        handler = app.job_handlers.get(job.handler)
+        policy = None if job.policy is None else job.policy.over(JOBS if handler is None else handler.policy)
+        key = _idempotency_key(job.key, job.unique, "key")
+        other_fields = (job.tenant, job.scope, job.destination, job.delay, job.at, job.priority)
         return JobSpec(
-            one.handler,
-            one.payload,
+            job.handler,
+            job.payload,
             key,
-            *rest,
+            *other_fields,
             policy,
-            cast("IfPending | None", one.if_pending),
-            one.debounce,
-            one.max_wait,
+            cast("IfPending | None", job.if_pending),
+            job.debounce,
+            job.max_wait,
         )
 
-    jobs = _each(given.jobs, "jobs", spec)
+    jobs = _convert_each(given.jobs, "jobs", to_spec)
     try:
-        with once(repeatable=not any(one.unique for one in given.jobs)):
-            made = await app.enqueue_many_async(jobs, allow_unknown=given.allow_unknown)
+        with once(repeatable=not any(job.unique for job in given.jobs)):
+            results = await app.enqueue_many_async(jobs, allow_unknown=given.allow_unknown)
     except InvalidInput as exc:
-        unknown, most = given.allow_unknown, app.max_payload_bytes
+        allow_unknown, max_bytes = given.allow_unknown, app.max_payload_bytes
 
-        def check(one: JobSpec) -> object:
-            return prepare_job(one, app.job_handlers.get(one.handler), unknown, most, lambda: caller.now)
+        def check(job: JobSpec) -> object:
+            return prepare_job(job, app.job_handlers.get(job.handler), allow_unknown, max_bytes, lambda: caller.now)
 
         raise _with_index(exc, jobs, "jobs", check) from None
-    return PageResponse([EnqueuedJob(one.delivery_id, one.created, one.state, one.replaced) for one in made])
+    return PageResponse(
+        [EnqueuedJob(result.delivery_id, result.created, result.state, result.replaced) for result in results]
+    )
 
 
 # Shared helpers
 
 
-def _each(given: Sequence[Any], name: str, make: Callable[[Any], T]) -> list[T]:
-    """Convert each item with ``make``, adding the item's index to any error's ``param``."""
-    made = []
-    for index, one in enumerate(given):
+def _convert_each(items: Sequence[Any], name: str, convert: Callable[[Any], T]) -> list[T]:
+    """Convert each item with ``convert``, adding the item's index to any error's ``param``."""
+    converted_items = []
+    for index, item in enumerate(items):
         try:
-            made.append(make(one))
+            converted_items.append(convert(item))
         except InvalidInput as exc:
             exc.param = f"{name}[{index}].{exc.param}"
             raise
-    return made
+    return converted_items
 
 
-def _with_index(exc: InvalidInput, given: Sequence[T], name: str, check: Callable[[T], object]) -> InvalidInput:
+def _with_index(exc: InvalidInput, items: Sequence[T], name: str, check: Callable[[T], object]) -> InvalidInput:
     """Return the first invalid item's error with its index in ``param``, or ``exc`` if each item is valid alone."""
-    for index, one in enumerate(given):
+    for index, item in enumerate(items):
         try:
-            check(one)
-        except InvalidInput as found:
-            found.param = f"{name}[{index}].{found.param}"
-            return found
+            check(item)
+        except InvalidInput as item_error:
+            item_error.param = f"{name}[{index}].{item_error.param}"
+            return item_error
     return exc
 
 

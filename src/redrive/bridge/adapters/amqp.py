@@ -24,7 +24,7 @@ from redrive.errors import ConfigError
 
 _ACCESS_REFUSED: Final = 403
 _NOT_FOUND: Final = 404
-_CLOSE_S: Final = 2.0
+_CLOSE_TIMEOUT_S: Final = 2.0
 _REFILL_S: Final = 0.25
 """Seconds without a delivery after which a batch of redelivered messages is considered complete."""
 _SIZE_LIMIT: Final = re.compile(r"larger than (?:configured )?max size (\d+)")
@@ -41,7 +41,7 @@ def _abort(connection: Any) -> None:
         connection._terminate_stream(StreamLostError("the broker did not respond"))
 
 
-def _parameters(settings: QueueSettings) -> pika.URLParameters:
+def _connection_parameters(settings: QueueSettings) -> pika.URLParameters:
     url = settings.resolve_url()
     try:
         parameters = pika.URLParameters(url)
@@ -61,7 +61,7 @@ class AmqpConnection:
     """A connection that opens on demand. It rereads the URL each time, so credentials can be rotated."""
 
     def __init__(self, settings: QueueSettings) -> None:
-        _parameters(settings)
+        _connection_parameters(settings)
         self.settings = settings
         self.failures = BrokerErrorFactory(settings.name)
         self._raw: Any = None
@@ -72,15 +72,15 @@ class AmqpConnection:
         """Open a channel. ``subject`` names its queue or exchange in errors."""
         if self._raw is None or self._raw.is_closed or self._raw.is_closing:
             self._connect()
-        raw = self._raw
-        if (error := await asyncio.shield(self._opened)) or not raw.is_open:
+        connection = self._raw
+        if (error := await asyncio.shield(self._opened)) or not connection.is_open:
             text, category = repr(error), Category.CONNECT
             if re.search("ACCESS_REFUSED|NOT_ALLOWED", text):
                 category = Category.CREDENTIAL_REFUSED
             elif "SSL" in text:
                 category = Category.TLS
             raise self.failures.error(category, type(error).__name__)
-        channel = AmqpChannel(self, raw, subject)
+        channel = AmqpChannel(self, connection, subject)
         await channel.reply()
         return channel
 
@@ -96,29 +96,29 @@ class AmqpConnection:
 
     def _connect(self) -> None:
         try:
-            parameters = _parameters(self.settings)
+            parameters = _connection_parameters(self.settings)
         except ConfigError as error:
             raise BrokerError(error.message, hint=error.hint) from None
         loop = asyncio.get_running_loop()
         opened = self._opened = loop.create_future()
         closed = self._closed = loop.create_future()
 
-        def ended(_: object, error: BaseException) -> None:
+        def on_close(_: object, error: BaseException) -> None:
             _resolve(opened, error)
             _resolve(closed, None)
 
-        self._raw = AsyncioConnection(parameters, lambda _: _resolve(opened, None), ended, ended, loop)
+        self._raw = AsyncioConnection(parameters, lambda _: _resolve(opened, None), on_close, on_close, loop)
 
     async def close(self) -> None:
         """Close the connection, waiting briefly for the broker to process the last acknowledgements."""
-        raw, self._raw = self._raw, None
-        if raw is not None:
+        connection, self._raw = self._raw, None
+        if connection is not None:
             with contextlib.suppress(AMQPError):
-                raw.close()
-            _, pending = await asyncio.wait([self._closed], timeout=_CLOSE_S)
+                connection.close()
+            _, pending = await asyncio.wait([self._closed], timeout=_CLOSE_TIMEOUT_S)
             if pending:
-                _abort(raw)
-                await asyncio.wait(pending, timeout=_CLOSE_S)
+                _abort(connection)
+                await asyncio.wait(pending, timeout=_CLOSE_TIMEOUT_S)
 
 
 @dataclass(slots=True)
@@ -137,7 +137,7 @@ class AmqpChannel:
         self._loop = asyncio.get_running_loop()
         self._reply: asyncio.Future[Any] = self._loop.create_future()
         self._unconfirmed: dict[int, _Unconfirmed] = {}
-        self._published = 0
+        self._publish_count = 0
         self._prefetch = 0
         self._arrived = asyncio.Event()
         self._inbox: deque[tuple[Any, ...]] = deque()
@@ -153,7 +153,7 @@ class AmqpChannel:
     async def call(self, method: str, *arguments: Any, **options: Any) -> Any:
         """Call a method of pika's channel and return the arguments of its callback."""
         if not self.raw.is_open:
-            raise self._lost()
+            raise self._connection_lost_error()
         self._reply = self._loop.create_future()
         getattr(self.raw, method)(*arguments, callback=self._on_reply, **options)
         return await self.reply()
@@ -209,36 +209,36 @@ class AmqpChannel:
         """Publish a mandatory message. The channel must be in confirm mode."""
         future: asyncio.Future[Outcome] = self._loop.create_future()
         if not self.raw.is_open:
-            future.set_result(self._failures.outcome(self._lost()))
+            future.set_result(self._failures.outcome(self._connection_lost_error()))
             return future
         try:
             self.raw.basic_publish(exchange, key, body, pika.BasicProperties(**properties), mandatory=True)
         except (AMQPError, TypeError, ValueError):  # pika encodes the whole message before it writes
             future.set_result(INVALID)
         else:
-            self._published += 1
-            self._unconfirmed[self._published] = _Unconfirmed(future, properties["headers"].get(ID_HEADER), body)
+            self._publish_count += 1
+            self._unconfirmed[self._publish_count] = _Unconfirmed(future, properties["headers"].get(ID_HEADER), body)
         return future
 
     def on_confirm(self, frame: Any) -> None:
         """Resolve the messages that an ack or nack covers."""
-        last = frame.method.delivery_tag
-        for tag in list(takewhile(last.__ge__, self._unconfirmed)) if frame.method.multiple else [last]:
-            if (sent := self._unconfirmed.pop(tag, None)) is None:
+        last_tag = frame.method.delivery_tag
+        for tag in list(takewhile(last_tag.__ge__, self._unconfirmed)) if frame.method.multiple else [last_tag]:
+            if (message := self._unconfirmed.pop(tag, None)) is None:
                 continue
             outcome = DELIVERED
-            if sent.returned:
-                outcome = self._failures.outcome(self._missing())
+            if message.returned:
+                outcome = self._failures.outcome(self._queue_missing_error())
             elif isinstance(frame.method, pika.spec.Basic.Nack):
                 outcome = self._failures.outcome(self._failures.error(Category.REJECTED, "nack"))
-            _resolve(sent.future, outcome)
+            _resolve(message.future, outcome)
 
     def _on_return(self, _channel: object, _method: object, properties: Any, body: bytes) -> None:
         """Mark an unroutable message. Its return has no delivery tag, and is followed by an ordinary ack."""
-        returned = ((properties.headers or {}).get(ID_HEADER), body)
-        for sent in self._unconfirmed.values():
-            if not sent.returned and (sent.id, sent.body) == returned:
-                sent.returned = True
+        returned_key = ((properties.headers or {}).get(ID_HEADER), body)
+        for message in self._unconfirmed.values():
+            if not message.returned and (message.id, message.body) == returned_key:
+                message.returned = True
                 return
 
     def _on_reply(self, *arguments: Any) -> None:
@@ -258,30 +258,30 @@ class AmqpChannel:
         if isinstance(reason, ChannelClosedByBroker):
             self.refusal = reason.reply_text
             # If the channel has worked before, some unconfirmed messages may have been stored before the refusal.
-            certain = len(self._unconfirmed) == self._published
-            if certain and reason.reply_code == _NOT_FOUND:
-                error = self._missing()
-            elif certain and reason.reply_code == _ACCESS_REFUSED:
+            nothing_confirmed = len(self._unconfirmed) == self._publish_count
+            if nothing_confirmed and reason.reply_code == _NOT_FOUND:
+                error = self._queue_missing_error()
+            elif nothing_confirmed and reason.reply_code == _ACCESS_REFUSED:
                 error = self._failures.error(Category.CREDENTIAL_REFUSED, self._subject)
-            elif limit := _SIZE_LIMIT.search(reason.reply_text):
-                for sent in self._unconfirmed.values():
-                    if len(sent.body) > int(limit[1]):
-                        _resolve(sent.future, INVALID)
+            elif limit_match := _SIZE_LIMIT.search(reason.reply_text):
+                for message in self._unconfirmed.values():
+                    if len(message.body) > int(limit_match[1]):
+                        _resolve(message.future, INVALID)
             elif not self._unconfirmed:
                 error = self._failures.error(Category.REJECTED, f"code {reason.reply_code} for {self._subject}")
         self._fail(error)
 
     def _fail(self, error: BrokerError) -> None:
         self.error = self.error or error
-        for sent in self._unconfirmed.values():
-            _resolve(sent.future, self._failures.outcome(error, written=True))
+        for message in self._unconfirmed.values():
+            _resolve(message.future, self._failures.outcome(error, written=True))
         self._unconfirmed.clear()
         self._on_reply()
         self._arrived.set()
 
-    def _lost(self) -> BrokerError:
+    def _connection_lost_error(self) -> BrokerError:
         return self.error or self._failures.error(Category.CONNECTION_LOST, "closing")
 
-    def _missing(self) -> QueueMissing:
+    def _queue_missing_error(self) -> QueueMissing:
         name = self._settings.name
         return QueueMissing(f"queue {name}: {self._subject} does not exist on the broker", name)

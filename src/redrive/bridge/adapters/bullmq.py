@@ -35,18 +35,20 @@ class BullMqAdapter:
         self._client = create_client(settings, decode_responses=True)
         self._queue = bullmq.Queue(settings.queue, {"connection": self._client, "prefix": settings.prefix})
         self._key = self._queue.toKey
-        self._after = -1.0
+        self._cursor_score = -1.0
         self._horizon = time.time() * 1000 - _SKEW_MS
-        self._recent: set[tuple[str, float]] = set()
-        self._unread: deque[str] = deque()
+        self._recent_entries: set[tuple[str, float]] = set()
+        self._unread_ids: deque[str] = deque()
 
     async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
         try:
             await self._check_version()
         except BrokerError as error:
             return [self._failures.outcome(error)] * len(batch)
-        added = await self._add([item for item in batch if item.message.origin is None])
-        return [added if item.message.origin is None else await self._retry(item.message.origin) for item in batch]
+        add_outcome = await self._add_jobs([item for item in batch if item.message.origin is None])
+        return [
+            add_outcome if item.message.origin is None else await self._retry_job(item.message.origin) for item in batch
+        ]
 
     async def _check_version(self) -> None:
         """Refuse client 3 on a queue older than BullMQ 6, where it loses jobs written while the queue is paused."""
@@ -60,7 +62,7 @@ class BullMqAdapter:
                 hint="install 'bullmq<3', or open the queue with BullMQ 6",
             )
 
-    async def _add(self, batch: Sequence[OutgoingMessage]) -> Outcome:
+    async def _add_jobs(self, batch: Sequence[OutgoingMessage]) -> Outcome:
         jobs = []
         for message, delivery_id, _ in batch:
             options = {**message.headers, "jobId": delivery_id}
@@ -76,7 +78,7 @@ class BullMqAdapter:
             return Outcome(OutcomeKind.UNKNOWN, error.category) if error.category is Category.REJECTED else outcome
         return DELIVERED
 
-    async def _retry(self, origin: Mapping[str, Any]) -> Outcome:
+    async def _retry_job(self, origin: Mapping[str, Any]) -> Outcome:
         written = False
         try:
             with translated(self._failures):
@@ -105,16 +107,16 @@ class BullMqAdapter:
 
     async def _read_failed(self, limit: int) -> list[ReceivedMessage]:
         batch: list[ReceivedMessage] = []
-        while not batch and (self._unread or await self._scan(limit)):
+        while not batch and (self._unread_ids or await self._scan(limit)):
             pipeline = self._client.pipeline()
-            for index in range(min(limit, len(self._unread))):
-                pipeline.zscore(self._key("failed"), self._unread[index])
-                pipeline.hmget(self._key(self._unread[index]), ["name", "data", "timestamp", "finishedOn"])
+            for index in range(min(limit, len(self._unread_ids))):
+                pipeline.zscore(self._key("failed"), self._unread_ids[index])
+                pipeline.hmget(self._key(self._unread_ids[index]), ["name", "data", "timestamp", "finishedOn"])
             replies = await pipeline.execute()
-            for score, (name, data, created, finished) in zip(replies[::2], replies[1::2], strict=True):
-                job_id = self._unread.popleft()
-                if score is not None and created is not None:
-                    times = {"timestamp": int(float(created)), "finished_on": int(float(finished or 0))}
+            for score, (name, data, created_ms, finished_ms) in zip(replies[::2], replies[1::2], strict=True):
+                job_id = self._unread_ids.popleft()
+                if score is not None and created_ms is not None:
+                    times = {"timestamp": int(float(created_ms)), "finished_on": int(float(finished_ms or 0))}
                     origin = {"queue": self._settings.queue, "job_id": job_id, **times}
                     batch.append(
                         ReceivedMessage(QueueMessage((data or "{}").encode(), {"name": name}, origin=origin), job_id)
@@ -123,20 +125,20 @@ class BullMqAdapter:
 
     async def _scan(self, limit: int) -> bool:
         """List the next page of failed jobs. At the end, rewind to allow for clock skew and return False."""
-        failed = self._key("failed")
-        page = await self._client.zrangebyscore(failed, f"({self._after}", "+inf", 0, limit, withscores=True)
+        failed_key = self._key("failed")
+        page = await self._client.zrangebyscore(failed_key, f"({self._cursor_score}", "+inf", 0, limit, withscores=True)
         if not page:
-            self._after = min(self._after, self._horizon)
-            self._recent = {entry for entry in self._recent if entry[1] > self._after}
+            self._cursor_score = min(self._cursor_score, self._horizon)
+            self._recent_entries = {entry for entry in self._recent_entries if entry[1] > self._cursor_score}
             self._horizon = time.time() * 1000 - _SKEW_MS
             return False
-        last = page[-1][1]
+        last_score = page[-1][1]
         # Paging by offset would skip jobs when others are removed, so each page includes all ties of its last score.
-        page += await self._client.zrangebyscore(failed, last, last, withscores=True)
-        new = [entry for entry in dict(page).items() if entry not in self._recent]
-        self._unread.extend(job_id for job_id, _ in new)
-        self._recent.update(entry for entry in new if entry[1] > self._horizon)
-        self._after = last
+        page += await self._client.zrangebyscore(failed_key, last_score, last_score, withscores=True)
+        new_entries = [entry for entry in dict(page).items() if entry not in self._recent_entries]
+        self._unread_ids.extend(job_id for job_id, _ in new_entries)
+        self._recent_entries.update(entry for entry in new_entries if entry[1] > self._horizon)
+        self._cursor_score = last_score
         return True
 
     async def ack(self, batch: Sequence[ReceivedMessage]) -> None:
@@ -149,8 +151,10 @@ class BullMqAdapter:
         await self._check_version()
         with translated(self._failures):
             pipeline = self._client.pipeline().llen(self._key("wait")).llen(self._key("paused"))
-            *waiting, failed = await pipeline.zcard(self._key("prioritized")).zcard(self._key("failed")).execute()
-        return QueueDepth(sum(waiting), failed)
+            *waiting_counts, failed_count = (
+                await pipeline.zcard(self._key("prioritized")).zcard(self._key("failed")).execute()
+            )
+        return QueueDepth(sum(waiting_counts), failed_count)
 
     async def retry_window_s(self) -> float | None:
         return None

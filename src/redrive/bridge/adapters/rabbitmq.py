@@ -36,11 +36,11 @@ _PROPERTIES: Final = (
 _UNSENT_PROPERTIES: Final = frozenset({"user_id", "expiration"})
 _UNSENT_HEADERS: Final = frozenset(
     {"CC", "BCC", "x-death", "x-delivery-count", "x-acquired-count"}
-    | {f"x-{which}-death-{part}" for which in ("first", "last") for part in ("queue", "reason", "exchange")}
+    | {f"x-{position}-death-{part}" for position in ("first", "last") for part in ("queue", "reason", "exchange")}
 )
 _PERSISTENT: Final = 2
 _MAX_PREFETCH: Final = 2000
-_REJECT_AGAIN_S: Final = 5.0
+_REJECT_RETRY_S: Final = 5.0
 
 
 class RabbitMqAdapter:
@@ -51,9 +51,9 @@ class RabbitMqAdapter:
         self._connection = AmqpConnection(settings)
         self._return_exchange = RETURN_EXCHANGE + settings.queue
         self._channels: dict[tuple[str, bool], AmqpChannel] = {}
-        self._opening = asyncio.Lock()
-        self._unrejected: list[ReceivedMessage] = []
-        self._reject_at = 0.0
+        self._channel_lock = asyncio.Lock()
+        self._pending_rejects: list[ReceivedMessage] = []
+        self._retry_rejects_at = 0.0
         self._unacked: WeakKeyDictionary[Any, set[int]] = WeakKeyDictionary()
         """The delivery tags that each channel has handed to the caller, until they are acknowledged."""
 
@@ -64,7 +64,7 @@ class RabbitMqAdapter:
             messages = {}
             for index, (message, delivery_id, _) in enumerate(batch):
                 if routes[index][0] == exchange:
-                    properties = _properties(message, {ID_HEADER: delivery_id})
+                    properties = _publish_properties(message, {ID_HEADER: delivery_id})
                     if message.origin is None:
                         properties = {"message_id": delivery_id, **properties}
                     messages[index] = (routes[index][1], message.body, properties)
@@ -86,15 +86,15 @@ class RabbitMqAdapter:
                 async with self._connection.temporary(f"{self._settings.queue} via {exchange}") as channel:
                     await channel.call("exchange_declare", exchange, "fanout", durable=True, auto_delete=True)
                     await channel.call("queue_bind", self._settings.queue, exchange)
-            channel = await self._channel(subject, publishing=True)
+            channel = await self._get_channel(subject, publishing=True)
         except BrokerError as error:
             return [self._connection.failures.outcome(error)] * len(messages)
         confirms = [channel.publish(exchange, *message) for message in messages]
         await channel.wait(confirms)
         return [confirm.result() for confirm in confirms]
 
-    async def _channel(self, subject: str, *, publishing: bool = False) -> AmqpChannel:
-        async with self._opening:
+    async def _get_channel(self, subject: str, *, publishing: bool = False) -> AmqpChannel:
+        async with self._channel_lock:
             channel = self._channels.get((subject, publishing))
             if channel is None or not channel.raw.is_open:
                 channel = await self._connection.channel(subject)
@@ -110,17 +110,17 @@ class RabbitMqAdapter:
                 await asyncio.sleep(wait_s)
                 batch = await self._get_dead(limit)
             return batch
-        if self._unrejected and time.monotonic() >= self._reject_at:
-            held, self._unrejected = self._unrejected, []
-            await self.reject(held)
-        channel = await self._channel(self._settings.queue)
+        if self._pending_rejects and time.monotonic() >= self._retry_rejects_at:
+            pending_rejects, self._pending_rejects = self._pending_rejects, []
+            await self.reject(pending_rejects)
+        channel = await self._get_channel(self._settings.queue)
         deliveries = await channel.consume(self._settings.queue, min(limit, _MAX_PREFETCH), wait_s)
         return [self._received(delivery, dead=False) for delivery in deliveries]
 
     async def _get_dead(self, limit: int) -> list[ReceivedMessage]:
         """Fetch without prefetching, because a quorum queue drops a message that is put back too often."""
         queue = self._settings.dead_queue
-        channel = await self._channel(queue)
+        channel = await self._get_channel(queue)
         batch: list[ReceivedMessage] = []
         size = 0
         while len(batch) < limit and size < BATCH_BYTES and (delivery := await channel.call("basic_get", queue)):
@@ -129,15 +129,19 @@ class RabbitMqAdapter:
         return batch
 
     def _received(self, delivery: tuple[Any, ...], *, dead: bool) -> ReceivedMessage:
-        channel, method, raw, body = delivery
+        channel, method, amqp_properties, body = delivery
         self._unacked.setdefault(channel, set()).add(method.delivery_tag)
-        headers = _from_amqp(raw.headers or {})
-        properties = {name: value for name in _PROPERTIES if (value := getattr(raw, name)) is not None}
+        headers = _from_amqp(amqp_properties.headers or {})
+        properties = {name: value for name in _PROPERTIES if (value := getattr(amqp_properties, name)) is not None}
         message = QueueMessage(body, headers, None, properties)
         if dead:  # report only what the message records, because other queues may use the dead-letter queue
             origin = locate(message, Topology([self._settings.queue], shared=True))
             message = replace(message, origin={"queue": origin.queue, "routing_key": origin.routing_key})
-        message_id = raw.message_id.hex() if isinstance(raw.message_id, bytes) else raw.message_id
+        message_id = (
+            amqp_properties.message_id.hex()
+            if isinstance(amqp_properties.message_id, bytes)
+            else amqp_properties.message_id
+        )
         return ReceivedMessage(message, message_id, method.redelivered, (channel, method.delivery_tag))
 
     async def ack(self, batch: Sequence[ReceivedMessage]) -> None:
@@ -145,24 +149,27 @@ class RabbitMqAdapter:
         for channel in {item.receipt[0] for item in batch}:
             tags = {item.receipt[1] for item in batch if item.receipt[0] is channel}
             self._unacked[channel] -= tags
-            last = max(tags)
-            cumulative = all(tag > last for tag in self._unacked[channel])
+            last_tag = max(tags)
+            cumulative = all(tag > last_tag for tag in self._unacked[channel])
             with contextlib.suppress(AMQPError):
-                for tag in [last] if cumulative else tags:
+                for tag in [last_tag] if cumulative else tags:
                     channel.basic_ack(tag, multiple=cumulative)
 
     async def reject(self, batch: Sequence[ReceivedMessage]) -> None:
         """Publish to the dead-letter queue, then ack. ``basic.reject`` drops the message if the queue has no DLX."""
         if not (batch := [item for item in batch if item.receipt[0].is_open]):
             return
-        death = {"x-first-death-queue": self._settings.queue, "x-first-death-reason": "rejected"}
-        copies = [(self._settings.dead_queue, item.message.body, _properties(item.message, death)) for item in batch]
+        death_headers = {"x-first-death-queue": self._settings.queue, "x-first-death-reason": "rejected"}
+        copies = [
+            (self._settings.dead_queue, item.message.body, _publish_properties(item.message, death_headers))
+            for item in batch
+        ]
         for item, outcome in zip(batch, await self._send("", copies), strict=True):
             if outcome == DELIVERED:
                 await self.ack([item])
             else:
-                self._unrejected.append(item)
-        self._reject_at = time.monotonic() + _REJECT_AGAIN_S
+                self._pending_rejects.append(item)
+        self._retry_rejects_at = time.monotonic() + _REJECT_RETRY_S
 
     async def depth(self) -> QueueDepth:
         return QueueDepth(await self._count(self._settings.queue), await self._count(self._settings.dead))
@@ -183,16 +190,16 @@ class RabbitMqAdapter:
     async def hazards(self) -> list[Hazard]:
         settings, hazards = self._settings, []
         for queue in filter(None, (settings.queue, settings.dead)):
-            difference = await self._difference(queue)
-            if "inequivalent arg 'durable'" in difference:
+            refusal = await self._declare_refusal(queue)
+            if "inequivalent arg 'durable'" in refusal:
                 problem = f"{queue} is not durable, so a broker restart deletes it and its messages"
                 hazards.append(Hazard(problem, "declare it again as a durable queue"))
-            elif settings.consume and queue == settings.queue and difference.endswith("'stream'"):
+            elif settings.consume and queue == settings.queue and refusal.endswith("'stream'"):
                 problem = f"{queue} is a stream, so workers skip the messages that arrive while they are disconnected"
                 hazards.append(Hazard(problem, "consume a classic or quorum queue with the same bindings"))
         return hazards
 
-    async def _difference(self, queue: str) -> str:
+    async def _declare_refusal(self, queue: str) -> str:
         """Return the broker's refusal to declare ``queue`` as durable and classic. AMQP cannot query its properties.
 
         The invalid TTL ensures that the declaration creates nothing.
@@ -204,19 +211,19 @@ class RabbitMqAdapter:
             return channel.refusal
 
     async def setup(self) -> list[str]:
-        queue, dead, exchange = self._settings.queue, self._settings.dead, self._settings.exchange
-        path = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead} if dead else {}
+        queue, dead_queue, exchange = self._settings.queue, self._settings.dead, self._settings.exchange
+        dlx_arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead_queue} if dead_queue else {}
         created = [
-            *await self._create("queue", dead),
-            *await self._create("queue", queue, arguments=path),
-            *await self._create("exchange", exchange, exchange_type="topic"),
+            *await self._declare_if_missing("queue", dead_queue),
+            *await self._declare_if_missing("queue", queue, arguments=dlx_arguments),
+            *await self._declare_if_missing("exchange", exchange, exchange_type="topic"),
         ]
         if queue and exchange:
             async with self._connection.temporary(exchange) as channel:
                 await channel.call("queue_bind", queue, exchange, self._settings.routing_key)
         return created
 
-    async def _create(self, kind: str, name: str | None, **options: Any) -> list[str]:
+    async def _declare_if_missing(self, kind: str, name: str | None, **options: Any) -> list[str]:
         if not name:
             return []
         with contextlib.suppress(QueueMissing):
@@ -231,11 +238,11 @@ class RabbitMqAdapter:
         await self._connection.close()
 
 
-def _properties(message: QueueMessage, added: Mapping[str, str]) -> dict[str, Any]:
+def _publish_properties(message: QueueMessage, extra_headers: Mapping[str, str]) -> dict[str, Any]:
     """Return the properties to publish with. Every copy is persistent, since the ledger records it as delivered."""
     headers = {name: _to_amqp(value) for name, value in message.headers.items() if name not in _UNSENT_HEADERS}
-    kept = {name: value for name, value in message.properties.items() if name not in _UNSENT_PROPERTIES}
-    return {**kept, "delivery_mode": _PERSISTENT, "headers": {**headers, **added}}
+    properties = {name: value for name, value in message.properties.items() if name not in _UNSENT_PROPERTIES}
+    return {**properties, "delivery_mode": _PERSISTENT, "headers": {**headers, **extra_headers}}
 
 
 def _from_amqp(value: Any) -> Any:

@@ -57,8 +57,8 @@ def translate(failures: BrokerErrorFactory, error: Exception) -> BrokerError:
     if isinstance(error, exceptions.AuthenticationError | exceptions.NoPermissionError):
         return failures.error(Category.CREDENTIAL_REFUSED, code)
     if isinstance(error, exceptions.ResponseError):
-        known = re.search("WRONGTYPE|NOGROUP|MISCONF|NOREPLICAS", str(error))
-        return failures.error(Category.REJECTED, known[0] if known else code)
+        code_match = re.search("WRONGTYPE|NOGROUP|MISCONF|NOREPLICAS", str(error))
+        return failures.error(Category.REJECTED, code_match[0] if code_match else code)
     if isinstance(error, exceptions.TimeoutError):
         return failures.error(Category.TIMEOUT_SENT, code)
     if " connecting to " in str(error):

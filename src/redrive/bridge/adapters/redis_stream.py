@@ -32,9 +32,9 @@ class RedisStreamAdapter:
 
     async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
         entries = [{**item.message.headers, STREAM_BODY: item.message.body, ID_HEADER: item.id} for item in batch]
-        return await self._add(self._settings.queue, entries)
+        return await self._add_entries(self._settings.queue, entries)
 
-    async def _add(self, stream: str, entries: Sequence[Mapping[Any, Any]]) -> list[Outcome]:
+    async def _add_entries(self, stream: str, entries: Sequence[Mapping[Any, Any]]) -> list[Outcome]:
         written = False
         try:
             with translated(self._failures):
@@ -56,25 +56,25 @@ class RedisStreamAdapter:
         stream = self._settings.dead_queue if dead else self._settings.queue
         with translated(self._failures):
             try:
-                return await self._read(stream, limit, wait_s)
+                return await self._read_entries(stream, limit, wait_s)
             except ResponseError as error:
                 if "NOGROUP" not in str(error):
                     raise
             await self._create_group(stream)
-            return await self._read(stream, limit, wait_s)
+            return await self._read_entries(stream, limit, wait_s)
 
-    async def _read(self, stream: str, limit: int, wait_s: float) -> list[ReceivedMessage]:
+    async def _read_entries(self, stream: str, limit: int, wait_s: float) -> list[ReceivedMessage]:
         """Take over entries that a consumer left unacknowledged, or else read new ones."""
         settings, start = self._settings, self._reclaim_from.get(stream, b"0-0")
-        self._reclaim_from[stream], abandoned, *_ = await self._client.xautoclaim(
+        self._reclaim_from[stream], abandoned_entries, *_ = await self._client.xautoclaim(
             stream, settings.group, self._consumer, int(settings.reclaim * 1000), start, limit
         )
-        if batch := [_received(stream, entry_id, fields, True) for entry_id, fields in abandoned if fields]:
+        if batch := [_to_received(stream, entry_id, fields, True) for entry_id, fields in abandoned_entries if fields]:
             return batch
         block_ms = int(min(wait_s, settings.timeout / 2) * 1000) or None  # 0 would block forever
         reply = await self._client.xreadgroup(settings.group, self._consumer, {stream: ">"}, limit, block_ms)
         self._last_read.update((stream, entries[-1][0]) for _, entries in reply if entries)
-        return [_received(stream, entry_id, fields, False) for _, entries in reply for entry_id, fields in entries]
+        return [_to_received(stream, entry_id, fields, False) for _, entries in reply for entry_id, fields in entries]
 
     async def ack(self, batch: Sequence[ReceivedMessage]) -> None:
         try:
@@ -88,7 +88,7 @@ class RedisStreamAdapter:
     async def reject(self, batch: Sequence[ReceivedMessage]) -> None:
         if batch:
             origin = {ORIGIN_HEADER.encode(): self._settings.queue}
-            outcomes = await self._add(self._settings.dead_queue, [item.receipt[1] | origin for item in batch])
+            outcomes = await self._add_entries(self._settings.dead_queue, [item.receipt[1] | origin for item in batch])
             await self.ack([item for item, outcome in zip(batch, outcomes, strict=True) if outcome == DELIVERED])
 
     async def depth(self) -> QueueDepth:
@@ -96,13 +96,13 @@ class RedisStreamAdapter:
         settings = self._settings
         with translated(self._failures):
             length = await self._client.xlen(settings.queue)
-            groups = await self._groups(settings.queue)
-            dead = await self._client.xlen(settings.dead) if settings.dead else None
+            groups = await self._list_groups(settings.queue)
+            dead_count = await self._client.xlen(settings.dead) if settings.dead else None
         if settings.consume and settings.group not in groups:
-            self._start(settings.queue, groups)  # raises if the group cannot be created
-        counted = [group for name, group in groups.items() if name == settings.group or not settings.consume]
-        lags = [length if group.get("lag") is None else group["lag"] for group in counted]
-        return QueueDepth(min(max(lags, default=length), length), dead)
+            self._start_id(settings.queue, groups)  # raises if the group cannot be created
+        counted_groups = [group for name, group in groups.items() if name == settings.group or not settings.consume]
+        lags = [length if group.get("lag") is None else group["lag"] for group in counted_groups]
+        return QueueDepth(min(max(lags, default=length), length), dead_count)
 
     async def retry_window_s(self) -> float | None:
         return None
@@ -122,22 +122,24 @@ class RedisStreamAdapter:
         return []
 
     async def _create_group(self, stream: str) -> bool:
-        groups = await self._groups(stream)
+        groups = await self._list_groups(stream)
         if self._settings.group in groups:
             return False
         try:
-            await self._client.xgroup_create(stream, self._settings.group, self._start(stream, groups), mkstream=True)
+            await self._client.xgroup_create(
+                stream, self._settings.group, self._start_id(stream, groups), mkstream=True
+            )
         except ResponseError as error:
             if "BUSYGROUP" not in str(error):
                 raise
             return False
         return True
 
-    async def _groups(self, stream: str) -> dict[str, Any]:
+    async def _list_groups(self, stream: str) -> dict[str, Any]:
         groups = await self._client.xinfo_groups(stream) if await self._client.exists(stream) else []
         return {group["name"].decode(errors="replace"): group for group in groups}
 
-    def _start(self, stream: str, groups: Mapping[str, Any]) -> bytes:
+    def _start_id(self, stream: str, groups: Mapping[str, Any]) -> bytes:
         """Return the entry ID after which a new group reads. Raises :class:`StartUndecided` instead of guessing."""
         name, start = self._settings.name, self._settings.start
         readers = sorted(reader for reader, group in groups.items() if group["last-delivered-id"] != b"0-0")
@@ -154,16 +156,16 @@ class RedisStreamAdapter:
                 f'use start = "group:{readers[0]}" to continue from that group\'s position, "end" to run only new'
                 ' entries, or "beginning" to run every entry again',
             )
-        other = start.removeprefix("group:")
-        if other not in groups:
-            problem = f"queue {name}: start names the group {other}, which stream {stream} does not have"
+        source_group = start.removeprefix("group:")
+        if source_group not in groups:
+            problem = f"queue {name}: start names the group {source_group}, which stream {stream} does not have"
             raise StartUndecided(problem, f"correct start; the stream's groups are: {', '.join(groups) or 'none'}")
-        if pending := groups[other]["pending"]:
+        if pending := groups[source_group]["pending"]:
             raise StartUndecided(
-                f"queue {name}: start would skip the unacknowledged entries of group {other} ({pending:,})",
+                f"queue {name}: start would skip the unacknowledged entries of group {source_group} ({pending:,})",
                 "let that group's consumers finish and stop, or resolve the entries with XPENDING and XACK",
             )
-        return bytes(groups[other]["last-delivered-id"])
+        return bytes(groups[source_group]["last-delivered-id"])
 
     async def close(self) -> None:
         # The consumer stays in its group: deleting it would discard entries from a read that is still in flight.
@@ -171,10 +173,12 @@ class RedisStreamAdapter:
             await self._client.aclose()
 
 
-def _received(stream: str, entry_id: bytes, fields: dict[bytes, bytes], redelivered: bool) -> ReceivedMessage:
+def _to_received(stream: str, entry_id: bytes, fields: dict[bytes, bytes], redelivered: bool) -> ReceivedMessage:
     """Convert an entry. Without a ``body`` field, the body is all fields as JSON, or empty if any is binary."""
     body = fields.get(STREAM_BODY.encode())
-    headers = {_text(name): _text(value) for name, value in fields.items() if name != STREAM_BODY.encode()}
+    headers = {
+        _decode_if_text(name): _decode_if_text(value) for name, value in fields.items() if name != STREAM_BODY.encode()
+    }
     if body is None:
         try:
             body = json.dumps(headers, ensure_ascii=False).encode()
@@ -183,7 +187,7 @@ def _received(stream: str, entry_id: bytes, fields: dict[bytes, bytes], redelive
     return ReceivedMessage(QueueMessage(body, headers), entry_id.decode(), redelivered, (stream, fields))
 
 
-def _text(value: bytes) -> Any:
+def _decode_if_text(value: bytes) -> Any:
     try:
         return value.decode()
     except UnicodeDecodeError:

@@ -31,14 +31,14 @@ from redrive.bridge.settings import QueueSettings
 from redrive.domain.outcome import DELIVERED, Category, Outcome
 from redrive.process.threads import DaemonExecutor
 
-_BATCH: Final = 10
+_MAX_BATCH_SIZE: Final = 10
 _THREADS: Final = 10
 _MAX_WAIT_S: Final = 20
 _MAX_RECEIVES: Final = 5
 _DEAD_RETENTION_S: Final = 14 * 86_400
 _REGION: Final = re.compile(r"(?:^|\.)sqs(?:-fips)?\.([a-z]{2,4}(?:-[a-z]+)+-\d+)\.")
-_INVALID: Final = re.compile("InvalidMessageContents|InvalidParameterValue|MissingParameter|BatchRequestTooLong")
-_REFUSED: Final = re.compile("AccessDenied|Token|Signature|Credential|InvalidSecurity|UnrecognizedClient|SSO")
+_INVALID_CODES: Final = re.compile("InvalidMessageContents|InvalidParameterValue|MissingParameter|BatchRequestTooLong")
+_AUTH_ERROR_CODES: Final = re.compile("AccessDenied|Token|Signature|Credential|InvalidSecurity|UnrecognizedClient|SSO")
 
 
 class _BatchEntry(NamedTuple):
@@ -54,26 +54,26 @@ class SqsAdapter:
         self._failures = BrokerErrorFactory(settings.name)
         self._address = urlsplit(settings.resolve_url())
         self._threads = DaemonExecutor(_THREADS, "redrive-sqs")
-        self._creating = threading.Lock()
+        self._client_lock = threading.Lock()
         self._session: Any = None
         self._clients: dict[bool, Any] = {}
         self._urls: dict[str, str] = {}
 
     async def publish(self, batch: Sequence[OutgoingMessage]) -> list[Outcome]:
         entries = [
-            self._entry(self._labelled(message, ID_HEADER, delivery_id), f"{delivery_id}-{generation}")
+            self._build_entry(self._with_label(message, ID_HEADER, delivery_id), f"{delivery_id}-{generation}")
             for message, delivery_id, generation in batch
         ]
         return await self._send(self._settings.queue, entries)
 
-    def _labelled(self, message: QueueMessage, name: str, value: str) -> QueueMessage:
+    def _with_label(self, message: QueueMessage, name: str, value: str) -> QueueMessage:
         """Drop the origin of an earlier failure, and set one of redrive's attributes if SQS's limits leave room."""
-        headers = {other: header for other, header in message.headers.items() if other != ORIGIN_HEADER} | {name: value}
+        headers = {key: header for key, header in message.headers.items() if key != ORIGIN_HEADER} | {name: value}
         if len(headers) > SQS_ATTRIBUTES or sqs_size(message.body, headers) > max_bytes(self._settings):
             del headers[name]
         return QueueMessage(message.body, headers, message.group)
 
-    def _entry(self, message: QueueMessage, deduplication_id: str) -> _BatchEntry:
+    def _build_entry(self, message: QueueMessage, deduplication_id: str) -> _BatchEntry:
         attributes = {}
         for name, header in message.headers.items():
             kind, value = sqs_attribute(header)
@@ -90,7 +90,7 @@ class SqsAdapter:
             url = await self._url(queue)
         except BrokerError as error:
             return [self._failures.outcome(error)] * len(entries)
-        results = await asyncio.gather(*(self._send_batch(url, batch) for batch in _batches(entries)))
+        results = await asyncio.gather(*(self._send_batch(url, batch) for batch in _split_batches(entries)))
         return [outcome for outcomes in results for outcome in outcomes]
 
     async def _send_batch(self, url: str, batch: Sequence[_BatchEntry]) -> list[Outcome]:
@@ -101,13 +101,18 @@ class SqsAdapter:
             if error.category is Category.PAYLOAD_INVALID and len(batch) > 1:
                 # SQS refused the whole request, so send the messages separately to find the invalid one.
                 return [(await self._send_batch(url, [entry]))[0] for entry in batch]
-            return [self._outcome(error)] * len(batch)
+            return [self._error_outcome(error)] * len(batch)
         outcomes = {item["Id"]: DELIVERED for item in response.get("Successful", ())}
         for item in response.get("Failed", ()):
-            outcomes[item["Id"]] = self._outcome(self._refusal(item["Code"], 400 if item["SenderFault"] else 500, url))
-        return [outcomes.get(entry["Id"]) or self._outcome(self._refusal("NoResult", 500, url)) for entry in entries]
+            outcomes[item["Id"]] = self._error_outcome(
+                self._to_broker_error(item["Code"], 400 if item["SenderFault"] else 500, url)
+            )
+        return [
+            outcomes.get(entry["Id"]) or self._error_outcome(self._to_broker_error("NoResult", 500, url))
+            for entry in entries
+        ]
 
-    def _outcome(self, error: BrokerError) -> Outcome:
+    def _error_outcome(self, error: BrokerError) -> Outcome:
         outcome = self._failures.outcome(error, written=True)
         return INVALID if error.category is Category.PAYLOAD_INVALID else outcome
 
@@ -115,15 +120,15 @@ class SqsAdapter:
         url = await self._url(self._settings.dead_queue if dead else self._settings.queue)
         batch: dict[str, ReceivedMessage] = {}
         # Only a long poll asks every SQS server, so only its empty response means that the queue is empty.
-        wait = min(max(math.ceil(wait_s), 1), _MAX_WAIT_S)
+        long_poll_s = min(max(math.ceil(wait_s), 1), _MAX_WAIT_S)
         while len(batch) < limit and sum(len(item.message.body) for item in batch.values()) < BATCH_BYTES:
-            before = len(batch)
+            previous_count = len(batch)
             try:
                 response = await self._call(
                     "receive_message",
                     QueueUrl=url,
-                    MaxNumberOfMessages=min(_BATCH, limit - before),
-                    WaitTimeSeconds=0 if batch else wait,
+                    MaxNumberOfMessages=min(_MAX_BATCH_SIZE, limit - previous_count),
+                    WaitTimeSeconds=0 if batch else long_poll_s,
                     MessageAttributeNames=["All"],
                     MessageSystemAttributeNames=["All"],
                 )
@@ -131,28 +136,36 @@ class SqsAdapter:
                 if batch:
                     break
                 raise
-            batch.update((raw["MessageId"], self._received(raw, url, dead)) for raw in response.get("Messages", ()))
-            if len(batch) < before + _BATCH:
+            batch.update(
+                (raw_message["MessageId"], self._received(raw_message, url, dead))
+                for raw_message in response.get("Messages", ())
+            )
+            if len(batch) < previous_count + _MAX_BATCH_SIZE:
                 break
         return list(batch.values())
 
-    def _received(self, raw: dict[str, Any], url: str, dead: bool) -> ReceivedMessage:
-        system, headers = raw.get("Attributes", {}), {}
-        for name, attribute in raw.get("MessageAttributes", {}).items():
+    def _received(self, raw_message: dict[str, Any], url: str, dead: bool) -> ReceivedMessage:
+        system_attributes, headers = raw_message.get("Attributes", {}), {}
+        for name, attribute in raw_message.get("MessageAttributes", {}).items():
             kind = attribute["DataType"]
             value = attribute["BinaryValue" if kind.startswith("Binary") else "StringValue"]
             headers[name] = value if kind in ("String", "Binary") else TypedHeader(kind, value)
-        origin = {"queue": system.get("DeadLetterQueueSourceArn", "").rpartition(":")[2]}
+        origin = {"queue": system_attributes.get("DeadLetterQueueSourceArn", "").rpartition(":")[2]}
         message = QueueMessage(
-            raw["Body"].encode(), headers, system.get("MessageGroupId"), origin=origin if dead else None
+            raw_message["Body"].encode(),
+            headers,
+            system_attributes.get("MessageGroupId"),
+            origin=origin if dead else None,
         )
-        redelivered = int(system.get("ApproximateReceiveCount", 1)) > 1
-        return ReceivedMessage(message, raw["MessageId"], redelivered, (url, raw["ReceiptHandle"]), system)
+        redelivered = int(system_attributes.get("ApproximateReceiveCount", 1)) > 1
+        return ReceivedMessage(
+            message, raw_message["MessageId"], redelivered, (url, raw_message["ReceiptHandle"]), system_attributes
+        )
 
     async def ack(self, batch: Sequence[ReceivedMessage]) -> None:
         for url in {item.receipt[0] for item in batch}:
             handles = [_BatchEntry({"ReceiptHandle": item.receipt[1]}, 0) for item in batch if item.receipt[0] == url]
-            await asyncio.gather(*(self._delete(url, part) for part in _batches(handles)))
+            await asyncio.gather(*(self._delete(url, part) for part in _split_batches(handles)))
 
     async def _delete(self, url: str, batch: Sequence[_BatchEntry]) -> None:
         entries = [{"Id": str(index), **entry.fields} for index, entry in enumerate(batch)]
@@ -162,23 +175,25 @@ class SqsAdapter:
             self._failures.log(error)
         else:
             for item in response.get("Failed", ()):
-                self._failures.log(self._refusal(item["Code"], 400, url))
+                self._failures.log(self._to_broker_error(item["Code"], 400, url))
 
     async def reject(self, batch: Sequence[ReceivedMessage]) -> None:
         if batch:
             queue = self._settings.queue
-            copies = [self._entry(self._labelled(item.message, ORIGIN_HEADER, queue), str(item.id)) for item in batch]
+            copies = [
+                self._build_entry(self._with_label(item.message, ORIGIN_HEADER, queue), str(item.id)) for item in batch
+            ]
             outcomes = await self._send(self._settings.dead_queue, copies)
             await self.ack([item for item, outcome in zip(batch, outcomes, strict=True) if outcome == DELIVERED])
 
     async def depth(self) -> QueueDepth:
         async def count(queue: str | None) -> int | None:
-            return int((await self._attributes(queue))["ApproximateNumberOfMessages"]) if queue else None
+            return int((await self._get_attributes(queue))["ApproximateNumberOfMessages"]) if queue else None
 
         return QueueDepth(await count(self._settings.queue), await count(self._settings.dead))
 
     async def retry_window_s(self) -> float | None:
-        attributes = await self._attributes(self._settings.queue)
+        attributes = await self._get_attributes(self._settings.queue)
         if not (policy := attributes.get("RedrivePolicy")):
             return None
         return float(attributes["VisibilityTimeout"]) * (int(json.loads(policy)["maxReceiveCount"]) + 1)
@@ -199,14 +214,17 @@ class SqsAdapter:
     async def setup(self) -> list[str]:
         queue, dead = self._settings.queue, self._settings.dead
         if dead is None:
-            return await self._create(queue)
-        created = await self._create(dead, MessageRetentionPeriod=str(_DEAD_RETENTION_S))
-        policy = {"deadLetterTargetArn": (await self._attributes(dead))["QueueArn"], "maxReceiveCount": _MAX_RECEIVES}
-        return created + await self._create(queue, RedrivePolicy=json.dumps(policy))
+            return await self._create_if_missing(queue)
+        created = await self._create_if_missing(dead, MessageRetentionPeriod=str(_DEAD_RETENTION_S))
+        policy = {
+            "deadLetterTargetArn": (await self._get_attributes(dead))["QueueArn"],
+            "maxReceiveCount": _MAX_RECEIVES,
+        }
+        return created + await self._create_if_missing(queue, RedrivePolicy=json.dumps(policy))
 
-    async def _create(self, queue: str, **attributes: str) -> list[str]:
+    async def _create_if_missing(self, queue: str, **attributes: str) -> list[str]:
         try:
-            await self._attributes(queue)
+            await self._get_attributes(queue)
         except QueueMissing:
             fifo = {"FifoQueue": "true"} if self._settings.is_fifo else {}
             response = await self._call("create_queue", QueueName=queue, Attributes=attributes | fifo)
@@ -220,7 +238,7 @@ class SqsAdapter:
         while self._clients:
             self._clients.popitem()[1].close()
 
-    async def _attributes(self, queue: str) -> Any:
+    async def _get_attributes(self, queue: str) -> Any:
         response = await self._call("get_queue_attributes", QueueUrl=await self._url(queue), AttributeNames=["All"])
         return response["Attributes"]
 
@@ -233,7 +251,7 @@ class SqsAdapter:
 
     async def _call(self, operation: str, **arguments: Any) -> Any:
         def call() -> Any:
-            return getattr(self._client(polling=operation == "receive_message"), operation)(**arguments)
+            return getattr(self._get_client(polling=operation == "receive_message"), operation)(**arguments)
 
         try:
             return await asyncio.get_running_loop().run_in_executor(self._threads, call)
@@ -241,16 +259,20 @@ class SqsAdapter:
             raise
         except exceptions.ClientError as error:
             code, status = error.response["Error"].get("Code"), error.response["ResponseMetadata"]["HTTPStatusCode"]
-            raise self._refusal(str(code), status, arguments.get("QueueName") or arguments["QueueUrl"]) from None
+            raise self._to_broker_error(
+                str(code), status, arguments.get("QueueName") or arguments["QueueUrl"]
+            ) from None
         except Exception as error:  # credential providers and response parsers have no common base class
-            raise self._failures.error(_category(error), type(error).__name__) from None
+            raise self._failures.error(_classify_error(error), type(error).__name__) from None
 
-    def _client(self, *, polling: bool) -> Any:
+    def _get_client(self, *, polling: bool) -> Any:
         settings, address = self._settings, self._address
-        with self._creating:
+        with self._client_lock:
             if polling not in self._clients:
-                in_url = _REGION.search(address.netloc)
-                session = self._session or boto3.Session(region_name=settings.region or (in_url and in_url[1]))
+                region_match = _REGION.search(address.netloc)
+                session = self._session or boto3.Session(
+                    region_name=settings.region or (region_match and region_match[1])
+                )
                 if not session.region_name:
                     hint = "set region in the queue's table, or AWS_DEFAULT_REGION"
                     raise BrokerError(f"queue {settings.name}: no AWS region is configured", hint=hint)
@@ -267,35 +289,35 @@ class SqsAdapter:
                 self._session = session
             return self._clients[polling]
 
-    def _refusal(self, code: str, status: int, queue: str) -> BrokerError:
+    def _to_broker_error(self, code: str, status: int, queue: str) -> BrokerError:
         name = self._settings.name
         if code.endswith(("NonExistentQueue", "QueueDoesNotExist")):
             return QueueMissing(f"queue {name}: {queue.rpartition('/')[2]} does not exist on SQS", name)
-        if _INVALID.search(code):
+        if _INVALID_CODES.search(code):
             return BrokerError(f"queue {name}: SQS refused an invalid request ({code})", Category.PAYLOAD_INVALID)
         if "Throttl" in code or status == 429:
             return self._failures.error(Category.HTTP_429, code)
-        if _REFUSED.search(code) or status in (401, 403):
+        if _AUTH_ERROR_CODES.search(code) or status in (401, 403):
             return self._failures.error(Category.CREDENTIAL_REFUSED, code)
         return self._failures.error(Category.HTTP_5XX if status >= 500 else Category.REJECTED, code)
 
 
-def _category(error: Exception) -> Category:
+def _classify_error(error: Exception) -> Category:
     if isinstance(error, exceptions.SSLError):  # also raised while reading a response
         handshake = re.search("CERTIFICATE|WRONG_VERSION|HANDSHAKE|hostname", str(error))
         return Category.TLS if handshake else Category.CONNECTION_LOST
     if isinstance(error, exceptions.ConnectionError):
         return Category.CONNECT
-    if isinstance(error, exceptions.ProfileNotFound) or _REFUSED.search(type(error).__name__):
+    if isinstance(error, exceptions.ProfileNotFound) or _AUTH_ERROR_CODES.search(type(error).__name__):
         return Category.CREDENTIAL_REFUSED
     return Category.TIMEOUT_SENT if isinstance(error, exceptions.ReadTimeoutError) else Category.CONNECTION_LOST
 
 
-def _batches(entries: Sequence[_BatchEntry]) -> Iterator[list[_BatchEntry]]:
+def _split_batches(entries: Sequence[_BatchEntry]) -> Iterator[list[_BatchEntry]]:
     """Split entries into requests within SQS's limits on count and total size."""
     batch: list[_BatchEntry] = []
     for entry in entries:
-        if batch and (len(batch) == _BATCH or sum(item.size for item in batch) + entry.size > SQS_BYTES):
+        if batch and (len(batch) == _MAX_BATCH_SIZE or sum(item.size for item in batch) + entry.size > SQS_BYTES):
             yield batch
             batch = []
         batch.append(entry)

@@ -48,16 +48,16 @@ class _ImportTask:
         if not self._queues[self._name].auto_import and not await self._is_registered():
             return
         source = DeadLetterSource.of(self._queues, self._name)
-        if not await self._take_turn(source, TAKEOVER_S):
+        if not await self._acquire_importer_role(source, TAKEOVER_S):
             return
-        always = any(queue.auto_import for queue in source.origins)
+        auto_import = any(queue.auto_import for queue in source.origins)
         async with aclosing(Importer(self._ledger, source, ENGINE)) as importer:
             while True:
                 if await self._check_in(source):
                     if (drained_at := await importer.read_batch()) is not None:
                         await importer.mark_drained(drained_at)
                         await asyncio.sleep(LOOK_S)
-                elif always:
+                elif auto_import:
                     await importer.read_batch(_IDLE_WAIT_S)
                 else:
                     await asyncio.sleep(CHECK_S)
@@ -67,21 +67,23 @@ class _ImportTask:
 
     async def _check_in(self, source: DeadLetterSource) -> bool:
         """Keep the role and the recorded settings current, and return whether a replay is watching the source."""
-        await self._take_turn(source, _RENEW_S)  # after a long stall there may be two importers, which is safe
+        await self._acquire_importer_role(
+            source, _RENEW_S
+        )  # after a long stall there may be two importers, which is safe
         if time.monotonic() >= self._register_at:
             await register(self._ledger, source)
             self._register_at = time.monotonic() + _REGISTER_S
 
         def query(tx: Tx) -> bool:
             steady(tx)
-            known = foreign_letters.queues(tx)
+            import_states = foreign_letters.queues(tx)
             for queue in source.origins:
-                if reason := known[queue.name].stopped:
+                if reason := import_states[queue.name].stopped:
                     raise stopped(queue.name, reason)
-            replaying = {name for (name,) in tx.rows(sql("foreign_queues_replaying"))}
-            return any(queue.name in replaying for queue in source.origins)
+            replaying_queues = {name for (name,) in tx.rows(sql("foreign_queues_replaying"))}
+            return any(queue.name in replaying_queues for queue in source.origins)
 
         return await self._ledger.read(query)
 
-    async def _take_turn(self, source: DeadLetterSource, seconds: float) -> bool:
+    async def _acquire_importer_role(self, source: DeadLetterSource, seconds: float) -> bool:
         return await in_thread(lambda stop: take_turn(self._ledger, f"import {source.key}", seconds))()

@@ -72,10 +72,10 @@ def read(kind: str, received: ReceivedMessage, topology: Topology | None = None)
     message = received.message
     if len(message.body) > MAX_BODY:
         raise PayloadTooLarge(f"a message of {len(message.body):,} bytes exceeds the import limit of 16 MiB")
-    origin, doubt = dict(message.origin or {}), None
-    moved = "DeadLetterQueueSourceArn" in received.attributes
-    if topology is not None and kind != "bullmq" and not moved:
-        origin["queue"], routing_key, doubt = locate(message, topology)
+    origin, origin_caveat = dict(message.origin or {}), None
+    moved_by_sqs = "DeadLetterQueueSourceArn" in received.attributes
+    if topology is not None and kind != "bullmq" and not moved_by_sqs:
+        origin["queue"], routing_key, origin_caveat = locate(message, topology)
         if kind == "rabbitmq":
             origin["routing_key"] = routing_key
         message = replace(message, origin=origin)
@@ -86,7 +86,7 @@ def read(kind: str, received: ReceivedMessage, topology: Topology | None = None)
         foreign_id, reason = f"{job_id}:{origin['finished_on']}", Category.JOB_FAILED
     elif kind == "sqs":
         job = _celery_task(_kombu_headers(message.body))
-        foreign_id, reason = str(received.id), Category.DELIVERY_LIMIT if moved else Category.UNSPECIFIED
+        foreign_id, reason = str(received.id), Category.DELIVERY_LIMIT if moved_by_sqs else Category.UNSPECIFIED
     else:
         job = _celery_task(message.headers)
         foreign_id = _content_hash(message)
@@ -94,16 +94,16 @@ def read(kind: str, received: ReceivedMessage, topology: Topology | None = None)
     return BrokerDeadLetter(
         payload=encode(message),
         body_hash=_sha256(message.body),
-        origin=_label(origin.get("queue"), 255) or UNKNOWN_ORIGIN,
+        origin=_to_label(origin.get("queue"), 255) or UNKNOWN_ORIGIN,
         foreign_id=foreign_id,
         unique=kind != "rabbitmq",
         redelivered=received.redelivered,
         reason=reason,
-        sent_as=_delivery_id(message.headers.get(ID_HEADER)),
-        job_id=_label(job.get("id")),
-        task=_label(job.get("task")),
-        expires_at=_instant(job.get("expires")),
-        doubt=_label(doubt, 500),
+        sent_as=_parse_delivery_id(message.headers.get(ID_HEADER)),
+        job_id=_to_label(job.get("id")),
+        task=_to_label(job.get("task")),
+        expires_at=_parse_timestamp_us(job.get("expires")),
+        doubt=_to_label(origin_caveat, 500),
     )
 
 
@@ -112,8 +112,10 @@ def _death_reason(headers: Mapping[str, Any], queue: str | None) -> str | None:
     deaths = headers.get("x-death")
     for death in reversed(deaths) if isinstance(deaths, list) else ():
         if isinstance(death, dict) and death.get("queue") == queue:
-            return _label(death.get("reason"))
-    return _label(headers.get("x-first-death-reason")) if headers.get("x-first-death-queue", queue) == queue else None
+            return _to_label(death.get("reason"))
+    return (
+        _to_label(headers.get("x-first-death-reason")) if headers.get("x-first-death-queue", queue) == queue else None
+    )
 
 
 def _content_hash(message: QueueMessage) -> str:
@@ -134,26 +136,26 @@ def _kombu_headers(body: bytes) -> Any:
         return None
 
 
-def _label(value: Any, longest: int = MAX_NAME) -> str | None:
+def _to_label(value: Any, max_length: int = MAX_NAME) -> str | None:
     """Reduce a producer's text to a short, printable label. Return None for any other value."""
     if not isinstance(value, str):
         return None
-    return "".join(char if char.isprintable() else "?" for char in value[:longest]).strip() or None
+    return "".join(char if char.isprintable() else "?" for char in value[:max_length]).strip() or None
 
 
-def _delivery_id(value: Any) -> bytes | None:
+def _parse_delivery_id(value: Any) -> bytes | None:
     try:
         return from_text("dlv", value) if isinstance(value, str) else None
     except InvalidInput:
         return None
 
 
-def _instant(value: Any) -> int | None:
+def _parse_timestamp_us(value: Any) -> int | None:
     try:
-        moment = datetime.fromisoformat(value)
+        timestamp = datetime.fromisoformat(value)
     except (TypeError, ValueError):
         return None
-    return int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp() * 1_000_000)
+    return int(timestamp.replace(tzinfo=timestamp.tzinfo or UTC).timestamp() * 1_000_000)
 
 
 def _sha256(content: bytes) -> str:

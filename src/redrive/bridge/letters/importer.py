@@ -53,50 +53,50 @@ class Importer:
         """Count the dead letters in the broker without reading any."""
         return (await self._broker.depth()).dead or 0
 
-    async def run(self, progress: Callable[[int], None] = lambda done: None) -> None:
+    async def run(self, progress: Callable[[int], None] = lambda count: None) -> None:
         """Import until the dead-letter queue is empty, and let workers resume a stopped import."""
         await register(self._ledger, self._source)
         await self._ledger.transact(_limit_cache, "maintenance")
         while (drained_at := await self.read_batch()) is None:
             progress(self.counts["imported"] + self.counts["already_imported"])
-        await self._ledger.transact(lambda tx, now: self._update(tx, "foreign_queue_stop", None), "maintenance")
+        await self._ledger.transact(lambda tx, now: self._update_queues(tx, "foreign_queue_stop", None), "maintenance")
         await self.mark_drained(drained_at)
 
     async def read_batch(self, wait_s: float = 0.0) -> int | None:
         """Import one batch. If the queue was empty instead, return the ledger time at which the read began."""
         topology = await self._ledger.read(lambda tx: foreign_letters.topology(tx, self._source.key))
-        began_at = self._ledger.estimate()
+        started_at = self._ledger.estimate()
         if batch := await self._broker.receive(BATCH, wait_s, dead=True):
-            await self._import(batch, topology)
+            await self._import_batch(batch, topology)
             return None
-        return began_at
+        return started_at
 
     async def mark_drained(self, at: int) -> None:
         """Record that everything dead-lettered before ``at`` is imported, which ends the watches up to that time."""
-        await self._ledger.transact(lambda tx, now: self._update(tx, "foreign_queue_drained", at), "maintenance")
+        await self._ledger.transact(lambda tx, now: self._update_queues(tx, "foreign_queue_drained", at), "maintenance")
 
-    async def _import(self, batch: Sequence[ReceivedMessage], topology: Topology) -> None:
-        letters, stored, problem = [], [], None
+    async def _import_batch(self, batch: Sequence[ReceivedMessage], topology: Topology) -> None:
+        dead_letters, to_ack, problem = [], [], None
         for received in batch:
             try:
-                letters.append(formats.read(self._source.queue.kind, received, topology))
+                dead_letters.append(formats.read(self._source.queue.kind, received, topology))
             except InvalidInput as error:
                 problem = error
             else:
-                stored.append(received)
+                to_ack.append(received)
         try:
-            self.counts.update(await self._commit(letters))
+            self.counts.update(await self._commit(dead_letters))
         except Exception as error:
             await self._stop(error)
-        await self._broker.ack(stored)
+        await self._broker.ack(to_ack)
         if problem is not None:
             await self._stop(problem)
 
-    async def _commit(self, letters: Sequence[formats.BrokerDeadLetter]) -> Counter[str]:
+    async def _commit(self, dead_letters: Sequence[formats.BrokerDeadLetter]) -> Counter[str]:
         """Store a batch, holding on to its messages for as long as the ledger fails."""
 
         def operation(tx: Tx, now: int) -> Counter[str]:
-            return store(tx, now, self._ledger, self._source, letters, self._actor)
+            return store(tx, now, self._ledger, self._source, dead_letters, self._actor)
 
         failures = FailureStreak(f"storing dead letters of {self._source.queue.name}", random.random)
         while True:
@@ -104,7 +104,7 @@ class Importer:
                 return await self._ledger.transact(operation, "enqueue")
             except LedgerError as error:
                 # The commit may have succeeded before the connection was lost.
-                letters = [replace(letter, redelivered=True) for letter in letters]
+                dead_letters = [replace(dead_letter, redelivered=True) for dead_letter in dead_letters]
                 await asyncio.sleep(failures.failed(error))
 
     async def _stop(self, error: Exception) -> NoReturn:
@@ -113,13 +113,13 @@ class Importer:
         reason = error.message if isinstance(error, RedriveError) else type(error).__name__
 
         def operation(tx: Tx, now: int) -> None:
-            self._update(tx, "foreign_queue_stop", reason)
+            self._update_queues(tx, "foreign_queue_stop", reason)
             append_audit(tx, now, self._actor, "queue.import_stopped", f"destination {name}", reason)
 
         await self._ledger.transact(operation)
         raise stopped(name, reason) from error
 
-    def _update(self, tx: Tx, statement: str, value: object) -> None:
+    def _update_queues(self, tx: Tx, statement: str, value: object) -> None:
         tx.many(sql(statement), [(queue.name, value) for queue in self._source.origins])
 
 
@@ -140,8 +140,11 @@ def stopped(name: str, reason: str) -> Conflict:
 
 async def register(ledger: Ledger, source: DeadLetterSource) -> None:
     """Record the settings and depth of a source's queues. Raises :class:`Conflict` while older workers run."""
-    topology = await _topology(source)
-    rows = [(one.name, source.key, one.queue, int(one.idempotent), *await _inspect(one)) for one in source.origins]
+    topology = await _query_topology(source)
+    rows = [
+        (queue.name, source.key, queue.queue, int(queue.idempotent), *await _inspect_queue(queue))
+        for queue in source.origins
+    ]
 
     def operation(tx: Tx, now: int) -> None:
         for worker in fleet.workers(tx, now):
@@ -157,7 +160,7 @@ async def register(ledger: Ledger, source: DeadLetterSource) -> None:
     await ledger.transact(operation, "maintenance")
 
 
-async def _topology(source: DeadLetterSource) -> Topology:
+async def _query_topology(source: DeadLetterSource) -> Topology:
     """Describe the dead-letter queue, asking the broker whether queues outside the configuration use it."""
     topology, broker = source.topology(), open_broker(source.queue)
     try:
@@ -166,7 +169,7 @@ async def _topology(source: DeadLetterSource) -> Topology:
         await broker.close()
 
 
-async def _inspect(queue: QueueSettings) -> tuple[int, int | None]:
+async def _inspect_queue(queue: QueueSettings) -> tuple[int, int | None]:
     """Return a queue's watch period in microseconds, and its depth."""
     broker = open_broker(queue)
     try:

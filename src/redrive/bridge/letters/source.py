@@ -27,17 +27,19 @@ class DeadLetterSource(NamedTuple):
         """Return the source of a queue's dead letters. Raises :class:`ConfigError` if it has none."""
         queue = queues.get(name)
         if queue is None:
-            known = f"the queues are: {', '.join(sorted(queues))}" if queues else f"add [queues.{name}] to redrive.toml"
-            raise ConfigError(f"queue {name!r} is not configured", param="queue", hint=known)
+            hint = f"the queues are: {', '.join(sorted(queues))}" if queues else f"add [queues.{name}] to redrive.toml"
+            raise ConfigError(f"queue {name!r} is not configured", param="queue", hint=hint)
         if not is_importable(queue):
             raise ConfigError(
                 f"queue {name} has no dead-letter queue to import",
                 param="queue",
                 hint="importing needs a bullmq queue, or a rabbitmq or sqs queue with the dead option",
             )
-        key = _key(queue)
-        alike = (one for _, one in sorted(queues.items()) if _dead_name(one) == _dead_name(queue))
-        return cls(key, queue, tuple(one for one in alike if _key(one) == key))
+        key = _source_key(queue)
+        siblings = (
+            sibling for _, sibling in sorted(queues.items()) if _dead_queue_name(sibling) == _dead_queue_name(queue)
+        )
+        return cls(key, queue, tuple(sibling for sibling in siblings if _source_key(sibling) == key))
 
     def topology(self) -> Topology:
         """Describe the dead-letter queue as configured. Raises :class:`ConfigError` if it has two default origins."""
@@ -59,7 +61,7 @@ class DeadLetterSource(NamedTuple):
 
     def owner(self, origin: str) -> QueueSettings:
         """Return the configured queue that the broker calls ``origin``, or else the queue being imported."""
-        return next((one for one in (self.queue, *self.origins) if one.queue == origin), self.queue)
+        return next((queue for queue in (self.queue, *self.origins) if queue.queue == origin), self.queue)
 
 
 def is_importable(queue: QueueSettings) -> bool:
@@ -67,12 +69,12 @@ def is_importable(queue: QueueSettings) -> bool:
     return queue.kind == "bullmq" or (queue.kind in ("rabbitmq", "sqs") and queue.dead is not None)
 
 
-def _dead_name(queue: QueueSettings) -> tuple[str, str]:
+def _dead_queue_name(queue: QueueSettings) -> tuple[str, str]:
     return queue.kind, queue.dead or f"{queue.prefix}:{queue.queue}"
 
 
-def _key(queue: QueueSettings) -> str:
+def _source_key(queue: QueueSettings) -> str:
     url = urlsplit(queue.resolve_url())
     path = url.path.removesuffix(f"/{queue.queue}") if queue.kind == "sqs" else url.path
-    address = (url.hostname, url.port, unquote(path).strip("/"), queue.region, _dead_name(queue))
+    address = (url.hostname, url.port, unquote(path).strip("/"), queue.region, _dead_queue_name(queue))
     return hashlib.sha256(repr(address).encode()).hexdigest()[:32]

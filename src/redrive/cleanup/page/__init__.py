@@ -17,7 +17,7 @@ from redrive.ledger.times import iso, span
 
 SHOWN: Final = 200
 """The number of tenants on the page. JSON output includes all of them."""
-_COUNTS: Final = ("eligible", "deleted", "held", "narrowed", "failed", "remaining")
+_COUNT_FIELDS: Final = ("eligible", "deleted", "held", "narrowed", "failed", "remaining")
 _STATES: Final = {
     "dead": ("bad", "dead", "dead"),
     "running": ("run", "run", "running"),
@@ -36,8 +36,8 @@ _NOTE: Final = (
     "Retention extended: kept because the period grew during the sweep. Failed: not retried automatically. "
     "Hold version: the number of changes to the tenant's holds, as seen by the last batch."
 )
-_OWN_NOTE: Final = "Held: deliveries kept because they are unresolved dead letters."
-_URGENT: Final = ("dead", "running", "waiting", "cancelled", "blocked")
+_LEDGER_NOTE: Final = "Held: deliveries kept because they are unresolved dead letters."
+_STATES_BY_URGENCY: Final = ("dead", "running", "waiting", "cancelled", "blocked")
 
 
 def report(
@@ -49,137 +49,154 @@ def report(
     now: int,
 ) -> str:
     """Render the page as of ``now``, in microseconds UTC. ``proof`` is None for a ledger purge."""
-    summed, total, off, dead = dict.fromkeys(_COUNTS, 0), 0, 0, list[TenantView]()
-    first: list[tuple[int, int, int, TenantView]] = []
-    for one in tenants:
+    sums, total, disabled_count, dead_tenants = dict.fromkeys(_COUNT_FIELDS, 0), 0, 0, list[TenantView]()
+    top_tenants: list[tuple[int, int, int, TenantView]] = []
+    for tenant in tenants:
         total += 1
-        off += one.state == "disabled"
-        summed = {name: count + getattr(one, name) for name, count in summed.items()}
-        if one.state == "dead":
-            dead.append(one)
-        urgency = len(_URGENT) - _URGENT.index(one.state) if one.state in _URGENT else 0
-        (heapq.heappush if len(first) < SHOWN else heapq.heappushpop)(first, (urgency, one.eligible, -total, one))
-    sign, answer = _answer(view, total, off, dead)
-    rest, own = total - len(first), view.policy == OWN_RETENTION
-    everybody = "All" if own else f"All {total:,} tenants" if total != 1 else "1 tenant"
-    return Template(_text("report.html")).substitute(
+        disabled_count += tenant.state == "disabled"
+        sums = {name: count + getattr(tenant, name) for name, count in sums.items()}
+        if tenant.state == "dead":
+            dead_tenants.append(tenant)
+        urgency = (
+            len(_STATES_BY_URGENCY) - _STATES_BY_URGENCY.index(tenant.state)
+            if tenant.state in _STATES_BY_URGENCY
+            else 0
+        )
+        (heapq.heappush if len(top_tenants) < SHOWN else heapq.heappushpop)(
+            top_tenants, (urgency, tenant.eligible, -total, tenant)
+        )
+    icon, headline = _headline(view, total, disabled_count, dead_tenants)
+    hidden_count, is_ledger_purge = total - len(top_tenants), view.policy == OWN_RETENTION
+    total_label = "All" if is_ledger_purge else f"All {total:,} tenants" if total != 1 else "1 tenant"
+    return Template(_read_asset("report.html")).substitute(
         sweep=escape(view.id),
         environment=escape(environment),
-        made_at=_when(now),
-        style=_text("report.css"),
-        sign=sign,
-        answer=escape(answer),
-        lead=escape(_lead(policy, view, summed["held"])),
-        next=_next(dead),
+        made_at=_format_time(now),
+        style=_read_asset("report.css"),
+        sign=icon,
+        answer=escape(headline),
+        lead=escape(_summary_text(policy, view, sums["held"])),
+        next=_render_next_step(dead_tenants),
         facts="".join(
-            f"        <dt>{name}</dt>\n        <dd>{value}</dd>\n" for name, value in _facts(policy, view, proof)
+            f"        <dt>{name}</dt>\n        <dd>{value}</dd>\n" for name, value in _detail_rows(policy, view, proof)
         ),
-        by="By final state" if own else "By tenant",
-        who="Deliveries" if own else "Tenant",
-        rows="".join(_row(one) for _, _, _, one in sorted(first, reverse=True)),
-        everybody=everybody,
-        totals="".join(f'<td role="cell" class="n">{count:,}</td>' for count in summed.values()),
-        note=_OWN_NOTE
-        if own
+        by="By final state" if is_ledger_purge else "By tenant",
+        who="Deliveries" if is_ledger_purge else "Tenant",
+        rows="".join(_render_row(tenant) for _, _, _, tenant in sorted(top_tenants, reverse=True)),
+        everybody=total_label,
+        totals="".join(f'<td role="cell" class="n">{count:,}</td>' for count in sums.values()),
+        note=_LEDGER_NOTE
+        if is_ledger_purge
         else _NOTE
-        + (f" {rest:,} more tenants: <code>redrive sweep report {escape(view.id)} -o json</code>" if rest else ""),
+        + (
+            f" {hidden_count:,} more tenants: <code>redrive sweep report {escape(view.id)} -o json</code>"
+            if hidden_count
+            else ""
+        ),
     )
 
 
-def _answer(view: SweepView, total: int, off: int, dead: list[TenantView]) -> tuple[str, str]:
-    """Return the headline's icon and text. ``off`` counts the tenants skipped because the policy was disabled."""
-    if dead:
-        who = f"{dead[0].tenant} is" if len(dead) == 1 else f"{len(dead):,} are"
-        return _sign("bad", "dead"), f"{total - len(dead):,} of {total:,} tenants have no failures; {who} incomplete"
+def _headline(view: SweepView, total: int, disabled_count: int, dead_tenants: list[TenantView]) -> tuple[str, str]:
+    """Return the headline's icon and text. ``disabled_count`` counts the tenants skipped because the policy was disabled."""
+    if dead_tenants:
+        dead_subject = f"{dead_tenants[0].tenant} is" if len(dead_tenants) == 1 else f"{len(dead_tenants):,} are"
+        return _render_icon(
+            "bad", "dead"
+        ), f"{total - len(dead_tenants):,} of {total:,} tenants have no failures; {dead_subject} incomplete"
     if view.cancelled_at is not None:
-        return _sign("off", "off"), f"Cancelled by {view.cancelled_by}: {view.cancelled_why}"
-    if view.problem is not None and not off:
+        return _render_icon("off", "off"), f"Cancelled by {view.cancelled_by}: {view.cancelled_why}"
+    if view.problem is not None and not disabled_count:
         state = "Awaiting confirmation" if view.awaits_confirmation else "Incomplete"
-        return _sign("bad", "wait"), f"{state}: {view.problem}"
+        return _render_icon("bad", "wait"), f"{state}: {view.problem}"
     if view.policy == OWN_RETENTION:
-        return _sign("off", "ok"), "Expired deliveries were deleted from the ledger"
+        return _render_icon("off", "ok"), "Expired deliveries were deleted from the ledger"
     if view.ended_at is None:
-        return _sign("run", "run"), f"{view.done:,} of {view.partitions:,} partitions are done"
-    if off:
-        why = "the policy was disabled or changed before the others finished"
-        return _sign("off", "off"), f"{total - off:,} of {total:,} tenants were swept: {why}"
-    return _sign("off", "ok"), f"All {total:,} tenants were swept" if total != 1 else "1 tenant was swept"
+        return _render_icon("run", "run"), f"{view.done:,} of {view.partitions:,} partitions are done"
+    if disabled_count:
+        reason = "the policy was disabled or changed before the others finished"
+        return _render_icon("off", "off"), f"{total - disabled_count:,} of {total:,} tenants were swept: {reason}"
+    return _render_icon("off", "ok"), f"All {total:,} tenants were swept" if total != 1 else "1 tenant was swept"
 
 
-def _lead(policy: RetentionPolicy, view: SweepView, held: int) -> str:
-    took = "" if view.duration_us is None else f" in {span(view.duration_us)}"
+def _summary_text(policy: RetentionPolicy, view: SweepView, held: int) -> str:
+    duration_text = "" if view.duration_us is None else f" in {span(view.duration_us)}"
     if view.policy == OWN_RETENTION:
-        stay = f" Unresolved dead letters kept: {view.held:,}." if view.held else ""
-        gone = "1 delivery was" if view.deleted == 1 else f"{view.deleted:,} deliveries were"
-        return f"{gone} deleted{took}.{stay}"
-    what = "deleted" if policy.deletes else "anonymised" if policy.anonymise else "soft-deleted"
-    age = "that had expired" if policy.expires or policy.periods else f"older than {_days(policy.keep_us)}"
-    left = f" {held:,} are under a legal hold and were kept." if held else ""
-    return f"{view.deleted:,} rows of {policy.table} {age} were {what}{took}.{left}"
+        kept_text = f" Unresolved dead letters kept: {view.held:,}." if view.held else ""
+        deleted_text = "1 delivery was" if view.deleted == 1 else f"{view.deleted:,} deliveries were"
+        return f"{deleted_text} deleted{duration_text}.{kept_text}"
+    verb = "deleted" if policy.deletes else "anonymised" if policy.anonymise else "soft-deleted"
+    age = "that had expired" if policy.expires or policy.periods else f"older than {_format_days(policy.keep_us)}"
+    held_text = f" {held:,} are under a legal hold and were kept." if held else ""
+    return f"{view.deleted:,} rows of {policy.table} {age} were {verb}{duration_text}.{held_text}"
 
 
-def _next(dead: list[TenantView]) -> str:
+def _render_next_step(dead_tenants: list[TenantView]) -> str:
     """Render the steps to recover a dead-lettered partition, if there is one."""
-    if not dead:
+    if not dead_tenants:
         return ""
-    one = dead[0]
+    tenant = dead_tenants[0]
     return (
-        f'      <div class="next stack">\n        <h2>Next step: {escape(one.tenant)}</h2>\n'
-        f"        <p>{one.remaining:,} of its rows remain: {escape(one.problem or 'its attempts failed')}.</p>\n"
-        f"        <ol><li>Inspect the attempts: <code>redrive delivery timeline {one.delivery}</code></li>\n"
+        f'      <div class="next stack">\n        <h2>Next step: {escape(tenant.tenant)}</h2>\n'
+        f"        <p>{tenant.remaining:,} of its rows remain: {escape(tenant.problem or 'its attempts failed')}.</p>\n"
+        f"        <ol><li>Inspect the attempts: <code>redrive delivery timeline {tenant.delivery}</code></li>\n"
         "        <li>Fix the cause, then check: <code>redrive retention check</code></li>\n"
-        f"        <li>Try again: <code>redrive replay {one.delivery} --reason TEXT</code></li></ol>\n      </div>\n"
+        f"        <li>Try again: <code>redrive replay {tenant.delivery} --reason TEXT</code></li></ol>\n      </div>\n"
     )
 
 
-def _facts(policy: RetentionPolicy, view: SweepView, proof: ReceiptVerification | None) -> Iterable[tuple[str, str]]:
+def _detail_rows(
+    policy: RetentionPolicy, view: SweepView, proof: ReceiptVerification | None
+) -> Iterable[tuple[str, str]]:
     if proof is None:
         yield "Policy", f"the setting <code>retention</code>, version <code>{view.policy_version}</code>"
         yield "Record", "an audit log entry; check it with <code>redrive audit verify</code>"
         return
-    yield "Policy", f"{escape(policy.table)}, {_days(policy.keep_us)}, version <code>{view.policy_version}</code>"
+    yield (
+        "Policy",
+        f"{escape(policy.table)}, {_format_days(policy.keep_us)}, version <code>{view.policy_version}</code>",
+    )
     yield "Duration", "not finished" if view.duration_us is None else span(view.duration_us)
-    yield "Cutoff", f"<time>{_when(view.cutoff_at)}</time>, set when the sweep began"
+    yield "Cutoff", f"<time>{_format_time(view.cutoff_at)}</time>, set when the sweep began"
     if view.archive is not None:
         yield "Archive", escape("; ".join(view.archive.describe()))
     yield (
         "Hold sources",
         "none" if not policy.all_holds else f"{escape(', '.join(map(str, policy.all_holds)))}, read inside each batch",
     )
-    sign = _sign("ok", "yes") if not proof.problems else _sign("bad", "dead")
-    whole = "hash chain intact" if not proof.problems else escape(proof.problems[0])
-    yield "Receipts", f"{sign}{proof.receipts:,} batches, {whole}"
+    icon = _render_icon("ok", "yes") if not proof.problems else _render_icon("bad", "dead")
+    chain_status = "hash chain intact" if not proof.problems else escape(proof.problems[0])
+    yield "Receipts", f"{icon}{proof.receipts:,} batches, {chain_status}"
     yield "Digest", f"<code>{proof.digest}</code>"
 
 
-def _row(one: TenantView) -> str:
-    colour, sign, words = _STATES.get(one.state, ("off", "wait", one.state))
-    told = (*((name, getattr(one, name)) for name in _COUNTS), ("hold version", one.hold_version))
+def _render_row(tenant: TenantView) -> str:
+    colour, icon, label = _STATES.get(tenant.state, ("off", "wait", tenant.state))
+    counts = (*((name, getattr(tenant, name)) for name in _COUNT_FIELDS), ("hold version", tenant.hold_version))
     cells = "".join(
         f'<td role="cell" class="n" data-of="{name}">{count:,}</td>'
         if count
         else '<td role="cell" class="n"><span class="z">·</span></td>'
-        for name, count in told
+        for name, count in counts
     )
-    took = '<span class="z">·</span>' if one.took_us is None else span(one.took_us)
-    cells += f'<td role="cell" class="n" data-of="duration">{took}</td>'
+    duration_html = '<span class="z">·</span>' if tenant.took_us is None else span(tenant.took_us)
+    cells += f'<td role="cell" class="n" data-of="duration">{duration_html}</td>'
     return (
-        f'          <tr role="row"><th role="rowheader" scope="row">{escape(one.tenant)}</th>'
-        f'<td role="cell"><span class="st {colour}">{_sign("", sign)}{escape(words)}</span></td>{cells}</tr>\n'
+        f'          <tr role="row"><th role="rowheader" scope="row">{escape(tenant.tenant)}</th>'
+        f'<td role="cell"><span class="st {colour}">{_render_icon("", icon)}{escape(label)}</span></td>{cells}</tr>\n'
     )
 
 
-def _sign(colour: str, name: str) -> str:
+def _render_icon(colour: str, name: str) -> str:
     return f'<svg class="i {colour}" aria-hidden="true"><use href="#{name}"/></svg> '
 
 
-def _days(us: int) -> str:
+def _format_days(us: int) -> str:
     return f"{us // DAY:,} days" if us >= 2 * DAY and us % DAY == 0 else span(us)
 
 
-def _when(us: int) -> str:
+def _format_time(us: int) -> str:
     return iso(us)[:19].replace("T", " ") + " UTC"
 
 
-def _text(name: str) -> str:
+def _read_asset(name: str) -> str:
     return (files("redrive.cleanup.page") / name).read_text(encoding="utf-8")

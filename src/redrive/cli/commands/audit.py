@@ -51,7 +51,7 @@ _CHECKPOINT: Final = re.compile(r"\s*redrive-audit-\d+\s")
 """Matches the start of a checkpoint, but not a file name such as ``redrive-audit-1.txt``."""
 
 
-def _filter(session: CliSession, options: dict[str, Any]) -> AuditFilter:
+def _build_filter(session: CliSession, options: dict[str, Any]) -> AuditFilter:
     from redrive.operations.audit import AuditFilter
 
     now = session.now()
@@ -66,30 +66,32 @@ def list_(
 
     Example: redrive audit list --action gate.paused --since 7d
     """
-    audit, filters = session.backend().audit, _filter(session, options)
-    found = pages(lambda cursor, count: audit.list(filters, after=cursor, limit=count), after, limit, every=every)
+    audit, filters = session.backend().audit, _build_filter(session, options)
+    result_pages = pages(
+        lambda cursor, count: audit.list(filters, after=cursor, limit=count), after, limit, every=every
+    )
     if session.out.is_table:
-        print_pages(session, found, lambda items: _table(session, items), lambda: "no entry matches")
+        print_pages(session, result_pages, lambda items: _print_table(session, items), lambda: "no entry matches")
         return 0
-    following: dict[str, Any] = {"next": None}
+    pagination: dict[str, Any] = {"next": None}
 
-    def shown() -> Any:
-        for page in found:
+    def iter_records() -> Any:
+        for page in result_pages:
             yield from (item.as_dict() for item in page.items)
-            following["next"] = page.next
+            pagination["next"] = page.next
 
-    session.out.records(shown(), following)
+    session.out.records(iter_records(), pagination)
     return 0
 
 
-def _table(session: CliSession, items: list[AuditChange]) -> None:
+def _print_table(session: CliSession, items: list[AuditChange]) -> None:
     rows = []
     for item in items:
         entry = item.entry
-        where = ", ".join(filter(None, (entry.role, entry.source)))
-        who = Text(safe(entry.actor)).append(f"\n({where})" if where else "", style="dim")
-        did = Text(safe(item.did)).append(f":\n{safe(item.change)}" if item.change else "", style="dim")
-        rows.append((str(entry.entry), utc(entry.at), who, did, entry.reason or "-"))
+        role_and_source = ", ".join(filter(None, (entry.role, entry.source)))
+        actor_cell = Text(safe(entry.actor)).append(f"\n({role_and_source})" if role_and_source else "", style="dim")
+        action_cell = Text(safe(item.did)).append(f":\n{safe(item.change)}" if item.change else "", style="dim")
+        rows.append((str(entry.entry), utc(entry.at), actor_cell, action_cell, entry.reason or "-"))
     session.out.table(("ENTRY", "WHEN (UTC)", "WHO", "WHAT", "WHY"), rows, right=("ENTRY",))
 
 
@@ -100,18 +102,18 @@ def export(session: CliSession, options: dict[str, Any], csv: Csv = False) -> in
     """
     from redrive.operations.audit import csv_lines
 
-    out = session.out
-    if csv and not out.is_table:
+    output = session.out
+    if csv and not output.is_table:
         raise InvalidInput("--csv cannot be combined with --output", param="csv", hint="remove one of them")
-    entries = session.app().audit.export(_filter(session, options))
+    entries = session.app().audit.export(_build_filter(session, options))
     if csv:
         for line in csv_lines(entries):
-            out.raw(line)
-    elif out.is_table:
+            output.raw(line)
+    elif output.is_table:
         for entry in entries:
-            out.raw(json.dumps(entry.as_dict()))
+            output.raw(json.dumps(entry.as_dict()))
     else:
-        out.records(entry.as_dict() for entry in entries)
+        output.records(entry.as_dict() for entry in entries)
     return 0
 
 
@@ -122,35 +124,37 @@ def verify(session: CliSession, checkpoint: Kept = None) -> int | None:
     truncated or completely rewritten log requires an earlier --checkpoint.
     """
     audit = session.app().audit
-    kept = "\n".join(map(_read, checkpoint)) if checkpoint else ()
+    checkpoints = "\n".join(map(_read_checkpoints, checkpoint)) if checkpoint else ()
     with session.out.progress("verifying") as progress:
-        report = audit.verify(kept, progress)
+        report = audit.verify(checkpoints, progress)
     session.status = 0 if report.ok else 1
-    out = session.out
-    if not out.is_table:
-        out.document(report.as_dict())
+    output = session.out
+    if not output.is_table:
+        output.document(report.as_dict())
         return session.status
     if report.ok:
-        held = ", matching the checkpoint" if checkpoint else ""
-        out.line(f"the audit log is intact: {plural(report.entries, 'entry')}{held}", style="green")
+        checkpoint_note = ", matching the checkpoint" if checkpoint else ""
+        output.line(f"the audit log is intact: {plural(report.entries, 'entry')}{checkpoint_note}", style="green")
         if not checkpoint:
-            out.note("detecting truncation requires an earlier checkpoint; create one with: redrive audit checkpoint")
+            output.note(
+                "detecting truncation requires an earlier checkpoint; create one with: redrive audit checkpoint"
+            )
         return 0
-    for wrong in report.wrong:
-        out.line(f"{wrong.how}: {wrong.message}", style="bold red")
+    for failure in report.wrong:
+        output.line(f"{failure.how}: {failure.message}", style="bold red")
     if report.more:
-        out.note(f"{plural(report.more, 'further entry')} also failed verification")
+        output.note(f"{plural(report.more, 'further entry')} also failed verification")
     return session.status
 
 
-def _read(given: str) -> str:
+def _read_checkpoints(source: str) -> str:
     """Read checkpoints from literal text, stdin or a file."""
-    if _CHECKPOINT.match(given):
-        return given
+    if _CHECKPOINT.match(source):
+        return source
     try:
-        return as_utf8(read_file(given, "checkpoint")).decode()
+        return as_utf8(read_file(source, "checkpoint")).decode()
     except UnicodeDecodeError:
-        raise InvalidInput(f"the checkpoint file {given} is not text", param="checkpoint") from None
+        raise InvalidInput(f"the checkpoint file {source} is not text", param="checkpoint") from None
 
 
 def checkpoint(session: CliSession) -> int | None:
@@ -158,11 +162,11 @@ def checkpoint(session: CliSession) -> int | None:
 
     Store it where users with write access to the ledger cannot change it.
     """
-    made = session.app().audit.checkpoint()
+    new_checkpoint = session.app().audit.checkpoint()
     if session.out.is_table:
-        session.out.raw(str(made))
+        session.out.raw(str(new_checkpoint))
     else:
-        session.out.document({"checkpoint": str(made), "entry": made.entry})
+        session.out.document({"checkpoint": str(new_checkpoint), "entry": new_checkpoint.entry})
     return 0
 
 

@@ -62,35 +62,48 @@ def list_(
     operations = session.operations
     filters = dead_filter(session, options, deliveries)
     names = operations.destination_names()
-    found = pages(
+    result_pages = pages(
         lambda cursor, count: operations.dead_letters(filters, after=cursor, limit=count), after, limit, every
     )
     if not session.out.is_table:
-        following: dict[str, Any] = {"next": None}
-        session.out.records(shown(found, names, following), following)
+        pagination: dict[str, Any] = {"next": None}
+        session.out.records(shown(result_pages, names, pagination), pagination)
         return 0
     print_pages(
-        session, found, lambda items: _table(session, items, names), lambda: nothing(session, "dead letter", filters)
+        session,
+        result_pages,
+        lambda items: _print_table(session, items, names),
+        lambda: nothing(session, "dead letter", filters),
     )
     return 0
 
 
-def _table(session: CliSession, items: list[DeadLetterView], names: Mapping[str, str]) -> None:
-    out, now = session.out, session.now()
-    if out.out.is_terminal:
+def _print_table(session: CliSession, items: list[DeadLetterView], names: Mapping[str, str]) -> None:
+    output, now = session.out, session.now()
+    if output.out.is_terminal:
         rows: list[tuple[Any, ...]] = []
-        for item in items:
-            to = names.get(item.destination, item.destination)
-            task = item.scope if item.cause == DeadLetterCause.IMPORTED else None
-            route = f"{task or item.event_type or item.handler}" + (f" → {to}" if to else "")
-            what = Text(item.delivery).append(f"\n{safe(route)}", style="dim")
-            why = Text(item.cause, style="red").append(f"\n{safe(last_result(item))}", style="dim")
-            stamp = Text(ago(item.died_at, now)).append(f"\n{utc(item.died_at)}", style="dim")
-            rows.append((what, why, (item.ambiguity or item.effect).replace("_", " "), str(item.attempts), stamp))
-        out.table(("DELIVERY", "CAUSE", "EFFECT", "TRIES", "FAILED"), rows, right=("TRIES",))
+        for dead_letter in items:
+            destination = names.get(dead_letter.destination, dead_letter.destination)
+            task = dead_letter.scope if dead_letter.cause == DeadLetterCause.IMPORTED else None
+            route = f"{task or dead_letter.event_type or dead_letter.handler}" + (
+                f" → {destination}" if destination else ""
+            )
+            delivery_cell = Text(dead_letter.delivery).append(f"\n{safe(route)}", style="dim")
+            cause_cell = Text(dead_letter.cause, style="red").append(f"\n{safe(last_result(dead_letter))}", style="dim")
+            time_cell = Text(ago(dead_letter.died_at, now)).append(f"\n{utc(dead_letter.died_at)}", style="dim")
+            rows.append(
+                (
+                    delivery_cell,
+                    cause_cell,
+                    (dead_letter.ambiguity or dead_letter.effect).replace("_", " "),
+                    str(dead_letter.attempts),
+                    time_cell,
+                )
+            )
+        output.table(("DELIVERY", "CAUSE", "EFFECT", "TRIES", "FAILED"), rows, right=("TRIES",))
         return
     # Scripts read columns by position, so add new ones at the end.
-    head = (
+    headers = (
         "DELIVERY",
         "GEN",
         "CAUSE",
@@ -106,26 +119,26 @@ def _table(session: CliSession, items: list[DeadLetterView], names: Mapping[str,
         "ERROR",
         "QUEUED",
     )
-    out.table(
-        head,
+    output.table(
+        headers,
         [
             (
-                item.delivery,
-                str(item.generation),
-                item.cause,
-                item.category,
-                str(item.attempts),
-                item.event_type or item.handler,
-                names.get(item.destination, item.destination) or "-",
-                item.tenant,
-                item.scope or "-",
-                ago(item.died_at, now),
-                utc(item.died_at),
-                item.effect,
-                item.last_error or "-",
-                utc(item.first_queued_at),
+                dead_letter.delivery,
+                str(dead_letter.generation),
+                dead_letter.cause,
+                dead_letter.category,
+                str(dead_letter.attempts),
+                dead_letter.event_type or dead_letter.handler,
+                names.get(dead_letter.destination, dead_letter.destination) or "-",
+                dead_letter.tenant,
+                dead_letter.scope or "-",
+                ago(dead_letter.died_at, now),
+                utc(dead_letter.died_at),
+                dead_letter.effect,
+                dead_letter.last_error or "-",
+                utc(dead_letter.first_queued_at),
             )
-            for item in items
+            for dead_letter in items
         ],
     )
 
@@ -139,14 +152,14 @@ def count(session: CliSession, options: dict[str, Any], deliveries: Ids = None) 
     """Count open dead letters by destination, cause and category, the most frequent first."""
     operations = session.operations
     filters = dead_filter(session, options, deliveries)
-    found = operations.dead_letter_counts(filters)
+    counts = operations.dead_letter_counts(filters)
     names = operations.destination_names()
-    total = sum(item.count for item in found)
+    total = sum(item.count for item in counts)
     if not session.out.is_table:
-        items = [{**item.as_dict(), "destination_name": names.get(item.destination)} for item in found]
+        items = [{**item.as_dict(), "destination_name": names.get(item.destination)} for item in counts]
         session.out.records(items, {"total": total})
         return 0
-    if not found:
+    if not counts:
         session.out.note(nothing(session, "dead letter", filters))
         return 0
     now, labels = session.now(), operations.naming.labels()
@@ -158,11 +171,11 @@ def count(session: CliSession, options: dict[str, Any], deliveries: Ids = None) 
             item.category,
             Text(ago(item.newest_at, now)).append(f"\n{utc(item.newest_at)}", style="dim"),
         )
-        for item in found
+        for item in counts
     ]
     session.out.table(("COUNT", "DESTINATION", "CAUSE", "LAST", "NEWEST"), rows, right=("COUNT",))
     session.out.note(f"{plural(total, 'dead letter')} in total; list them with: redrive dead list")
-    if any(item.category == Category.HANDLER_ERROR for item in found):
+    if any(item.category == Category.HANDLER_ERROR for item in counts):
         session.out.note("group them by exception with: redrive dead errors")
     return 0
 
@@ -172,30 +185,30 @@ def errors(session: CliSession, options: dict[str, Any], deliveries: Ids = None)
 
     Example: redrive dead errors --handler invoice --since 3h
     """
-    out, filters = session.out, dead_filter(session, options, deliveries)
-    found = session.operations.dead_letter_errors(filters)
-    total = sum(item.count for item in found)
-    if not out.is_table:
-        out.records([item.as_dict() for item in found], {"total": total})
-    elif not found:
-        out.note(nothing(session, "dead letter", filters))
+    output, filters = session.out, dead_filter(session, options, deliveries)
+    error_groups = session.operations.dead_letter_errors(filters)
+    total = sum(item.count for item in error_groups)
+    if not output.is_table:
+        output.records([item.as_dict() for item in error_groups], {"total": total})
+    elif not error_groups:
+        output.note(nothing(session, "dead letter", filters))
     else:
-        _error_table(session, found)
-        out.note(f"{plural(total, 'dead letter')} in total; see one: redrive dead show {found[0].example}")
-        out.note("to list, replay or discard one group, pass its --handler, --error and --location")
+        _print_error_table(session, error_groups)
+        output.note(f"{plural(total, 'dead letter')} in total; see one: redrive dead show {error_groups[0].example}")
+        output.note("to list, replay or discard one group, pass its --handler, --error and --location")
     return 0
 
 
-def _error_table(session: CliSession, groups: Sequence[ErrorGroup]) -> None:
-    out, now = session.out, session.now()
+def _print_error_table(session: CliSession, groups: Sequence[ErrorGroup]) -> None:
+    output, now = session.out, session.now()
     rows: list[tuple[Any, ...]] = []
-    for item in groups:
-        details = [item.error or "-", item.location or "-", item.message or "-"]
+    for error_group in groups:
+        details = [error_group.error or "-", error_group.location or "-", error_group.message or "-"]
         stacked = Text("\n".join(safe(text) for text in details if text != "-") or "-")
-        cells = [stacked] if out.out.is_terminal else details
-        rows.append((f"{item.count:,}", item.handler, ago(item.newest_at, now), *cells))
-    more = () if out.out.is_terminal else ("LOCATION", "MESSAGE")
-    out.table(("COUNT", "HANDLER", "NEWEST", "ERROR", *more), rows, right=("COUNT",))
+        cells = [stacked] if output.out.is_terminal else details
+        rows.append((f"{error_group.count:,}", error_group.handler, ago(error_group.newest_at, now), *cells))
+    extra_headers = () if output.out.is_terminal else ("LOCATION", "MESSAGE")
+    output.table(("COUNT", "HANDLER", "NEWEST", "ERROR", *extra_headers), rows, right=("COUNT",))
 
 
 command(group, "list", options=FILTERS)(list_)

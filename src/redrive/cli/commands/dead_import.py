@@ -50,8 +50,8 @@ def import_(session: CliSession, name: Queue, dry_run: DryRun = False) -> int | 
             depth = await importer.depth()
             if not dry_run:
                 with session.out.progress("importing") as progress:
-                    await importer.run(lambda done: progress(done, max(done, depth)))
-            return {"depth": depth, **{what: importer.counts[what] for what in COUNTS}}
+                    await importer.run(lambda imported: progress(imported, max(imported, depth)))
+            return {"depth": depth, **{counter: importer.counts[counter] for counter in COUNTS}}
 
     counts = asyncio.run(run())
     if not session.out.is_table:
@@ -59,26 +59,26 @@ def import_(session: CliSession, name: Queue, dry_run: DryRun = False) -> int | 
     elif dry_run:
         session.out.line(f"{name} has {plural(counts['depth'], 'dead letter')} in the broker; nothing was read")
     else:
-        _report(session, source.queue, counts)
+        _print_report(session, source.queue, counts)
     return 0
 
 
-def _report(session: CliSession, queue: QueueSettings, counts: Mapping[str, int]) -> None:
-    out = session.out
-    out.line(f"imported {plural(counts['imported'], 'dead letter')} of {queue.name}", style="bold")
-    for what, text in _NOTES.items():
-        if counts[what]:
-            out.note(f"{counts[what]:,} {text}")
+def _print_report(session: CliSession, queue: QueueSettings, counts: Mapping[str, int]) -> None:
+    output = session.out
+    output.line(f"imported {plural(counts['imported'], 'dead letter')} of {queue.name}", style="bold")
+    for counter, text in _NOTES.items():
+        if counts[counter]:
+            output.note(f"{counts[counter]:,} {text}")
     if counts["assumed_origin"]:
-        out.warn(
+        output.warn(
             f"{counts['assumed_origin']:,} do not name the queue in which they failed, so it was inferred; "
             f"if other services use {queue.dead}, configure their queues and import again before you replay"
         )
     if not counts["imported"]:
         return
     if queue.dead:
-        out.note(f'alarms on {queue.dead} no longer see them; alert on redrive_deliveries{{disposition="dead"}}')
-    out.note(f"preview a replay: redrive replay --destination {queue.name}")
+        output.note(f'alarms on {queue.dead} no longer see them; alert on redrive_deliveries{{disposition="dead"}}')
+    output.note(f"preview a replay: redrive replay --destination {queue.name}")
 
 
 group = dead_resolve.group

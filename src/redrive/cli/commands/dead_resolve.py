@@ -40,34 +40,36 @@ Settled = Annotated[
 Payload = Annotated[str, typer.Argument(help="The corrected payload: text, @FILE, or - for stdin", metavar="PAYLOAD")]
 
 
-def _preview(
+def _preview_discard(
     session: CliSession, options: dict[str, Any], deliveries: list[str] | None
 ) -> tuple[Selection, DiscardPreview]:
     """Select the dead letters to discard. List them by destination and error."""
-    chosen = selection(
+    selected = selection(
         session,
         {**options, "doubts_settled": False, "generations": None},
         deliveries,
         what="discard",
         example="dead discard dlv_... --reason 'test data'",
     )
-    seen = session.backend().dead_letters.preview(chosen, actor=session.actor)
+    preview = session.backend().dead_letters.preview(selected, actor=session.actor)
     if session.out.is_table:
         names = session.operations.destination_names()
-        for (destination, category), count in _counts(session, chosen).most_common():
-            to = names.get(destination, destination) or "jobs"
-            session.out.tell(f"{to}: {plural(count, 'dead letter')} ({category})")
-        if seen.tenants:
-            session.out.tell(tenants_text(seen.tenants))
-    return chosen, seen
+        for (destination, category), count in _count_by_category(session, selected).most_common():
+            destination_name = names.get(destination, destination) or "jobs"
+            session.out.tell(f"{destination_name}: {plural(count, 'dead letter')} ({category})")
+        if preview.tenants:
+            session.out.tell(tenants_text(preview.tenants))
+    return selected, preview
 
 
-def _counts(session: CliSession, chosen: Selection) -> Counter[tuple[str, str]]:
+def _count_by_category(session: CliSession, selected: Selection) -> Counter[tuple[str, str]]:
     """Count the selected dead letters by destination and category."""
-    ids = list(dict.fromkeys(chosen.deliveries or ()))
-    parts = [replace(chosen.filter, deliveries=ids[n : n + _IDS_PER_QUERY]) for n in range(0, len(ids), _IDS_PER_QUERY)]
+    ids = list(dict.fromkeys(selected.deliveries or ()))
+    filter_batches = [
+        replace(selected.filter, deliveries=ids[n : n + _IDS_PER_QUERY]) for n in range(0, len(ids), _IDS_PER_QUERY)
+    ]
     counts: Counter[tuple[str, str]] = Counter()
-    for part in parts or [chosen.filter]:
+    for part in filter_batches or [selected.filter]:
         for group in session.operations.dead_letter_counts(part):
             counts[group.destination, group.category] += group.count
     return counts
@@ -81,13 +83,13 @@ def approve_discard(
     A discard needs approval if it exceeds the approve_discard_over recovery rule.
     """
     check_reason(reason)
-    chosen, seen = _preview(session, options, deliveries)
-    session.out.confirm(f"approve discarding {plural(seen.count, 'dead letter')}?", yes=yes)
-    seen = session.backend().dead_letters.approve_discard(chosen, reason=reason, actor=session.actor, seen=seen)
+    selected, preview = _preview_discard(session, options, deliveries)
+    session.out.confirm(f"approve discarding {plural(preview.count, 'dead letter')}?", yes=yes)
+    preview = session.backend().dead_letters.approve_discard(selected, reason=reason, actor=session.actor, seen=preview)
     if session.out.is_table:
-        session.out.line(f"approved: another user can now discard {plural(seen.count, 'dead letter')}")
+        session.out.line(f"approved: another user can now discard {plural(preview.count, 'dead letter')}")
     else:
-        session.out.document({"count": seen.count, "digest": seen.digest, "approver": seen.approver})
+        session.out.document({"count": preview.count, "digest": preview.digest, "approver": preview.approver})
     return 0
 
 
@@ -104,14 +106,14 @@ def discard(
     Example: redrive dead discard --destination staging --reason 'test data'
     """
     check_reason(reason)
-    chosen, seen = _preview(session, options, deliveries)
-    letters = session.backend().dead_letters
-    closed, applied = 0, resolved is Resolution.APPLIED
-    if seen.count:
-        session.out.confirm(f"permanently discard {plural(seen.count, 'dead letter')}?", yes=yes)
-        closed = letters.discard(chosen, reason=reason, actor=session.actor, applied=applied, seen=seen)
+    selected, preview = _preview_discard(session, options, deliveries)
+    dead_letters = session.backend().dead_letters
+    closed_count, applied = 0, resolved is Resolution.APPLIED
+    if preview.count:
+        session.out.confirm(f"permanently discard {plural(preview.count, 'dead letter')}?", yes=yes)
+        closed_count = dead_letters.discard(selected, reason=reason, actor=session.actor, applied=applied, seen=preview)
     session.out.tell(
-        f"discarded {plural(closed, 'dead letter')}" + (" as already applied" if applied and closed else "")
+        f"discarded {plural(closed_count, 'dead letter')}" + (" as already applied" if applied and closed_count else "")
     )
     return 0
 
@@ -138,15 +140,17 @@ def correct(
     """
     check_reason(reason)
     app = session.backend()
-    dead_one = session.operations.show(delivery)
-    body: Any = read_event(payload, app.max_payload_bytes, dead_one.content_type)
-    if dead_one.event_type is None:
+    dead_delivery = session.operations.show(delivery)
+    body: Any = read_event(payload, app.max_payload_bytes, dead_delivery.content_type)
+    if dead_delivery.event_type is None:
         body = parse_json_bytes(body, unique_keys=True)
-    made = app.dead_letters.correct(delivery, body, reason=reason, actor=session.actor, doubts_settled=doubts_settled)
+    new_delivery_id = app.dead_letters.correct(
+        delivery, body, reason=reason, actor=session.actor, doubts_settled=doubts_settled
+    )
     if session.out.is_table:
-        session.out.line(f"corrected: the new delivery is {made}")
+        session.out.line(f"corrected: the new delivery is {new_delivery_id}")
     else:
-        session.out.document({"delivery": made, "corrects": delivery})
+        session.out.document({"delivery": new_delivery_id, "corrects": delivery})
     return 0
 
 

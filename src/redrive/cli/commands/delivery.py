@@ -44,13 +44,16 @@ def known(session: CliSession, delivery: str) -> ExplanationInput:
     """Read the data needed to explain a delivery. Kept for compatibility; commands use ``insight.explain``."""
     operations = session.operations
     view, attempts, entries = operations.show(delivery), operations.attempts(delivery), operations.timeline(delivery)
-    why = session.insight.why(delivery)
-    reasons = (StateReason(why.code, why.text, why.since_at, why.until_at), *why.also)
-    waiting = view.disposition == "waiting"
-    served = all(one.code != "no_worker" for one in reasons) if waiting else None
-    paused = operations.pausing.active_pauses().over(view.handler, view.destination, view.tenant) if waiting else ()
+    explanation = session.insight.why(delivery)
+    reasons = (
+        StateReason(explanation.code, explanation.text, explanation.since_at, explanation.until_at),
+        *explanation.also,
+    )
+    is_waiting = view.disposition == "waiting"
+    has_worker = all(reason.code != "no_worker" for reason in reasons) if is_waiting else None
+    pauses = operations.pausing.active_pauses().over(view.handler, view.destination, view.tenant) if is_waiting else ()
     return ExplanationInput(
-        view, attempts, entries, operations.destination_names(), session.now(), served, paused, reasons
+        view, attempts, entries, operations.destination_names(), session.now(), has_worker, pauses, reasons
     )
 
 
@@ -64,17 +67,17 @@ def list_(
     operations = session.operations
     filters = delivery_filter(session, options)
     names, board = operations.destination_names(), operations.pausing.active_pauses()
-    found = pages(
+    result_pages = pages(
         lambda cursor, count: operations.search(filters, after=cursor, limit=count), after, limit, every=every
     )
     if not session.out.is_table:
-        following: dict[str, Any] = {"next": None}
-        session.out.records(_with_paused(shown(found, names, following), board), following)
+        pagination: dict[str, Any] = {"next": None}
+        session.out.records(_with_paused(shown(result_pages, names, pagination), board), pagination)
         return 0
     print_pages(
         session,
-        found,
-        lambda items: _table(session, items, names, board),
+        result_pages,
+        lambda items: _print_table(session, items, names, board),
         lambda: nothing(session, "delivery", filters),
     )
     return 0
@@ -83,52 +86,52 @@ def list_(
 def _with_paused(items: Iterable[dict[str, Any]], board: ActivePauses) -> Iterator[dict[str, Any]]:
     """Add ``paused`` to each delivery's JSON: true if it is waiting and a pause applies to it."""
     for item in items:
-        over = board.over(item["handler"], item["destination"], item["tenant"])
-        yield {**item, "paused": item["disposition"] == "waiting" and bool(over)}
+        pauses = board.over(item["handler"], item["destination"], item["tenant"])
+        yield {**item, "paused": item["disposition"] == "waiting" and bool(pauses)}
 
 
-def _table(session: CliSession, items: list[DeliveryView], names: Mapping[str, str], board: ActivePauses) -> None:
-    out, now = session.out, session.now()
-    if out.out.is_terminal:
+def _print_table(session: CliSession, items: list[DeliveryView], names: Mapping[str, str], board: ActivePauses) -> None:
+    output, now = session.out, session.now()
+    if output.out.is_terminal:
         rows = []
-        for item in items:
-            word = _state_label(item, paused=_paused(item, board))
-            state = out.mark(word).append(f"\n{safe(_last(item))}", style="dim")
-            what = Text(item.id).append(f"\n{safe(_route(item, names))}", style="dim")
-            moment = _moment(item)
-            stamp = Text(f"{moment[0]} {ago(moment[1], now)}").append(f"\n{utc(moment[1])}", style="dim")
-            rows.append((what, state, f"{item.attempt}/{item.max_attempts}{request_count(item)}", stamp))
-        out.table(("DELIVERY", "STATE", "TRIES", "WHEN"), rows)
+        for view in items:
+            label = _state_label(view, paused=_is_paused(view, board))
+            state = output.mark(label).append(f"\n{safe(_last_outcome_text(view))}", style="dim")
+            delivery_cell = Text(view.id).append(f"\n{safe(_route_text(view, names))}", style="dim")
+            key_time = _key_time(view)
+            time_cell = Text(f"{key_time[0]} {ago(key_time[1], now)}").append(f"\n{utc(key_time[1])}", style="dim")
+            rows.append((delivery_cell, state, f"{view.attempt}/{view.max_attempts}{request_count(view)}", time_cell))
+        output.table(("DELIVERY", "STATE", "TRIES", "WHEN"), rows)
         return
     # Scripts read columns by position, so add new ones at the end.
-    head = ("DELIVERY", "STATE", "TRIES", "LAST", "WHAT", "TO", "TENANT", "SCOPE", "WHEN", "UTC", "EFFECT", "ERROR")
-    out.table(
-        head,
+    headers = ("DELIVERY", "STATE", "TRIES", "LAST", "WHAT", "TO", "TENANT", "SCOPE", "WHEN", "UTC", "EFFECT", "ERROR")
+    output.table(
+        headers,
         [
             (
-                item.id,
-                _state_label(item, paused=_paused(item, board)),
-                f"{item.attempt}/{item.max_attempts}",
-                item.last_category or "-",
-                _what(item),
-                _to(item, names),
-                item.tenant,
-                item.scope or "-",
-                f"{_moment(item)[0]} {ago(_moment(item)[1], now)}",
-                utc(_moment(item)[1]),
-                item.effect if item.disposition == "dead" else "-",
-                item.last_error or "-",
+                view.id,
+                _state_label(view, paused=_is_paused(view, board)),
+                f"{view.attempt}/{view.max_attempts}",
+                view.last_category or "-",
+                _subject_text(view),
+                _destination_text(view, names),
+                view.tenant,
+                view.scope or "-",
+                f"{_key_time(view)[0]} {ago(_key_time(view)[1], now)}",
+                utc(_key_time(view)[1]),
+                view.effect if view.disposition == "dead" else "-",
+                view.last_error or "-",
             )
-            for item in items
+            for view in items
         ],
     )
 
 
-def _last(view: DeliveryView) -> str:
+def _last_outcome_text(view: DeliveryView) -> str:
     """Describe the last outcome, noting if a dead-lettered delivery may have taken effect."""
-    warn = view.disposition == "dead" and view.ambiguous and view.ambiguity != Ambiguity.ERROR_RESPONSE
-    doubt = ", may have taken effect" if warn else ""
-    return f"{last_result(view)}{doubt}" if view.last_category else ""
+    is_ambiguous = view.disposition == "dead" and view.ambiguous and view.ambiguity != Ambiguity.ERROR_RESPONSE
+    warning = ", may have taken effect" if is_ambiguous else ""
+    return f"{last_result(view)}{warning}" if view.last_category else ""
 
 
 def _state_label(view: DeliveryView, *, paused: bool) -> str:
@@ -137,25 +140,25 @@ def _state_label(view: DeliveryView, *, paused: bool) -> str:
     return "held" if view.hold else "paused" if paused else view.disposition
 
 
-def _paused(view: DeliveryView, board: ActivePauses) -> bool:
+def _is_paused(view: DeliveryView, board: ActivePauses) -> bool:
     return bool(board.over(view.handler, view.destination, view.tenant))
 
 
-def _what(view: DeliveryView) -> str:
+def _subject_text(view: DeliveryView) -> str:
     if view.event_type is not None:
         return f"{view.event_type} {view.event_key}"
     return f"{view.handler} {view.key}"
 
 
-def _to(view: DeliveryView, names: Mapping[str, str]) -> str:
+def _destination_text(view: DeliveryView, names: Mapping[str, str]) -> str:
     return names.get(view.destination, view.destination) or "-"
 
 
-def _route(view: DeliveryView, names: Mapping[str, str]) -> str:
-    return f"{_what(view)} → {_to(view, names)}" if view.destination else _what(view)
+def _route_text(view: DeliveryView, names: Mapping[str, str]) -> str:
+    return f"{_subject_text(view)} → {_destination_text(view, names)}" if view.destination else _subject_text(view)
 
 
-def _moment(view: DeliveryView) -> tuple[str, int]:
+def _key_time(view: DeliveryView) -> tuple[str, int]:
     """Return the label and time to list for a delivery: due, started or accepted, depending on its state."""
     if view.disposition == "waiting":
         return "due", view.available_at
@@ -174,20 +177,20 @@ def show(
     if payload and result:
         raise InvalidInput("--payload and --result cannot be used together", param="result")
     if result:
-        _result(session, delivery)
+        _print_result(session, delivery)
         return 0
     if payload:
-        _payload(session, delivery)
+        _print_payload(session, delivery)
         return 0
     operations, now = session.operations, session.now()
     view, names = operations.show(delivery), operations.destination_names()
     explanation = str(session.backend().insight.explain(delivery))
-    waiting = view.disposition == "waiting"
-    pauses = operations.pausing.active_pauses().over(view.handler, view.destination, view.tenant) if waiting else ()
+    is_waiting = view.disposition == "waiting"
+    pauses = operations.pausing.active_pauses().over(view.handler, view.destination, view.tenant) if is_waiting else ()
     if not session.out.is_table:
-        paused = [pause.as_dict() for pause in pauses]
-        shown = {**named(view.as_dict(), names), "paused": bool(paused), "pauses": paused}
-        session.out.document({**shown, "explanation": explanation})
+        pause_records = [pause.as_dict() for pause in pauses]
+        document = {**named(view.as_dict(), names), "paused": bool(pause_records), "pauses": pause_records}
+        session.out.document({**document, "explanation": explanation})
         return 0
     session.out.line(explanation)
     pairs: list[tuple[str, Any]] = [
@@ -213,17 +216,17 @@ def show(
     return 0
 
 
-def _result(session: CliSession, delivery: str) -> None:
-    found = session.operations.result(delivery, actor=session.actor)
+def _print_result(session: CliSession, delivery: str) -> None:
+    job_result = session.operations.result(delivery, actor=session.actor)
     if not session.out.is_table:
-        session.out.document(asdict(found))
-    elif found.omitted or found.state not in ("delivered", "no_op"):
-        raise ResultUnavailable(f"job {delivery} has no result: {found.omitted or f'it is {found.state}'}")
+        session.out.document(asdict(job_result))
+    elif job_result.omitted or job_result.state not in ("delivered", "no_op"):
+        raise ResultUnavailable(f"job {delivery} has no result: {job_result.omitted or f'it is {job_result.state}'}")
     else:
-        session.out.raw(json.dumps(found.value))
+        session.out.raw(json.dumps(job_result.value))
 
 
-def _payload(session: CliSession, delivery: str) -> None:
+def _print_payload(session: CliSession, delivery: str) -> None:
     import base64
     import sys
 
@@ -240,20 +243,20 @@ def _payload(session: CliSession, delivery: str) -> None:
 
 def timeline(session: CliSession, delivery: Id) -> int | None:
     """Show a delivery's state, next step and full history."""
-    operations, out, now = session.operations, session.out, session.now()
+    operations, output, now = session.operations, session.out, session.now()
     view, history, names = operations.show(delivery), operations.timeline(delivery), operations.destination_names()
     explanation = str(session.backend().insight.explain(delivery))
-    if not out.is_table:
+    if not output.is_table:
         entries = [entry.as_dict() for entry in history]
-        if out.mode == "jsonl":
-            out.records(entries)
+        if output.mode == "jsonl":
+            output.records(entries)
         else:
-            shown = {"delivery": named(view.as_dict(), names), "explanation": explanation}
-            out.document({**shown, "entries": entries})
+            document = {"delivery": named(view.as_dict(), names), "explanation": explanation}
+            output.document({**document, "entries": entries})
         return 0
-    out.line(explanation, style="bold")
-    out.line(f"{view.id}  {_route(view, names)}  tenant {view.tenant}", style="dim")
-    out.table(("WHEN (UTC)", "", "WHAT"), [entry_line(entry, now) for entry in history])
+    output.line(explanation, style="bold")
+    output.line(f"{view.id}  {_route_text(view, names)}  tenant {view.tenant}", style="dim")
+    output.table(("WHEN (UTC)", "", "WHAT"), [entry_line(entry, now) for entry in history])
     return 0
 
 
@@ -281,12 +284,13 @@ def cancel(session: CliSession, delivery: Id, reason: Reason, yes: Yes = False) 
     check_reason(reason)
     view = operations.show(delivery)
     session.out.confirm(
-        f"cancel {view.id} ({_what(view)} of tenant {view.tenant}, {view.disposition})? It cannot be undone.", yes=yes
+        f"cancel {view.id} ({_subject_text(view)} of tenant {view.tenant}, {view.disposition})? It cannot be undone.",
+        yes=yes,
     )
-    done = operations.cancel(delivery, reason=reason, actor=session.actor)
+    is_cancelled = operations.cancel(delivery, reason=reason, actor=session.actor)
     if not session.out.is_table:
-        session.out.document({"delivery": view.id, "cancelled": done, "requested": True})
-    elif done:
+        session.out.document({"delivery": view.id, "cancelled": is_cancelled, "requested": True})
+    elif is_cancelled:
         session.out.line(f"{view.id} is cancelled")
     else:
         session.out.line(f"{view.id} is being attempted and will be cancelled unless that attempt succeeds")
@@ -321,11 +325,11 @@ def release(session: CliSession, delivery: Id, reason: Reason) -> int | None:
     """Remove an operator's hold from a delivery."""
     check_reason(reason)
     operations = session.operations
-    free = operations.pausing.release(delivery, reason=reason, actor=session.actor)
+    is_released = operations.pausing.release(delivery, reason=reason, actor=session.actor)
     view = operations.show(delivery)
     if not session.out.is_table:
-        session.out.document({"delivery": view.id, "released": free, "hold": view.hold})
-    elif free:
+        session.out.document({"delivery": view.id, "released": is_released, "hold": view.hold})
+    elif is_released:
         session.out.line(f"{view.id} is released")
     else:
         session.out.line(f"{view.id} is released, and waits until its destination is enabled")

@@ -57,14 +57,14 @@ def add(
     with new_secret(session, options.get("generate_secret")) as ref:
         if ref is not None:
             settings = described(settings, {"secrets": [ref, *(options.get("secrets") or [])]})
-        made = app.destinations.add(name, settings, tenant=session.tenant, actor=session.actor, reason=reason)
-    _print(session, made, f"added {made.name} ({made.destination_id})")
+        destination = app.destinations.add(name, settings, tenant=session.tenant, actor=session.actor, reason=reason)
+    _print_destination(session, destination, f"added {destination.name} ({destination.destination_id})")
     warn_of_token(session, url)
-    warn_of_files(session, made.settings)
-    _secret_note(session, options)
+    warn_of_files(session, destination.settings)
+    _print_secret_note(session, options)
     if not settings.secrets:
         session.out.note("its requests are not signed: add --secret env:NAME or --generate-secret FILE to sign them")
-    session.out.note(f"try it: redrive destination test {_arguments(made)}")
+    session.out.note(f"try it: redrive destination test {_command_arguments(destination)}")
     return 0
 
 
@@ -84,8 +84,8 @@ def change(
 
     Example: redrive destination change orders --max-attempts 10 --total-timeout 20s
     """
-    registry = session.backend().destinations
-    current = registry.get(name)
+    destinations = session.backend().destinations
+    current = destinations.get(name)
     if not clear and not any(value not in (None, []) for value in options.values()):
         raise InvalidInput("nothing to change", hint="see: redrive destination change --help")
     settings = described(current.settings, options, clear)
@@ -93,15 +93,15 @@ def change(
     with new_secret(session, options.get("generate_secret")) as ref:
         if ref is not None:
             settings = described(settings, {"secrets": [ref]})
-        made = registry.update(
+        updated = destinations.update(
             current.destination_id, settings, actor=session.actor, reason=reason, current=current.settings
         )
-    _print(session, made, f"changed {made.name}")
-    if made.settings.url != current.settings.url:
-        warn_of_token(session, made.settings.url)
-    if made.settings.tls() != current.settings.tls():
-        warn_of_files(session, made.settings)
-    _secret_note(session, options)
+    _print_destination(session, updated, f"changed {updated.name}")
+    if updated.settings.url != current.settings.url:
+        warn_of_token(session, updated.settings.url)
+    if updated.settings.tls() != current.settings.tls():
+        warn_of_files(session, updated.settings)
+    _print_secret_note(session, options)
     return 0
 
 
@@ -110,63 +110,76 @@ def list_(
     removed: Annotated[bool, typer.Option("--removed", help="List the removed destinations instead")] = False,
 ) -> int | None:
     """List the tenant's destinations, or those of all tenants with --all-tenants."""
-    every = session.all_tenants
-    found = session.backend().destinations.list(tenant=None if every else session.tenant, removed=removed)
+    all_tenants = session.all_tenants
+    destinations = session.backend().destinations.list(tenant=None if all_tenants else session.tenant, removed=removed)
     board = session.operations.pausing.active_pauses()
-    paused = {item.destination_id for item in found if board.over(WEBHOOK, item.destination_id, item.tenant)}
+    paused_ids = {
+        destination.destination_id
+        for destination in destinations
+        if board.over(WEBHOOK, destination.destination_id, destination.tenant)
+    }
     if not session.out.is_table:
-        session.out.records({**item.as_dict(), "paused": item.destination_id in paused} for item in found)
+        session.out.records(
+            {**destination.as_dict(), "paused": destination.destination_id in paused_ids}
+            for destination in destinations
+        )
         return 0
-    if not found:
+    if not destinations:
         session.out.note("no destinations; add one with: redrive destination add NAME URL")
         return 0
-    head = ["NAME", "STATE", "WHERE", "EVENTS", "ATTEMPTS", "DUPLICATES"] + (["TENANT"] if every else [])
+    headers = ["NAME", "STATE", "WHERE", "EVENTS", "ATTEMPTS", "DUPLICATES"] + (["TENANT"] if all_tenants else [])
     rows: list[list[Cell]] = []
-    for item in found:
-        policy = item.settings.policy
+    for destination in destinations:
+        policy = destination.settings.policy
         row: list[Cell] = [
-            item.name,
+            destination.name,
             session.out.mark(
-                "disabled" if not item.enabled else "paused" if item.destination_id in paused else "enabled",
-                "removed" if item.removed else None,
+                "disabled"
+                if not destination.enabled
+                else "paused"
+                if destination.destination_id in paused_ids
+                else "enabled",
+                "removed" if destination.removed else None,
             ),
-            parse_url(item.settings.url).origin,
-            "-" if item.removed else ", ".join(item.settings.event_types) or "*",
+            parse_url(destination.settings.url).origin,
+            "-" if destination.removed else ", ".join(destination.settings.event_types) or "*",
             f"{policy.max_attempts} in {span(policy.max_age)}",
-            f"{item.receiver_duplicates:,}",
+            f"{destination.receiver_duplicates:,}",
         ]
-        rows.append([*row, item.tenant] if every else row)
-    session.out.table(head, rows)
+        rows.append([*row, destination.tenant] if all_tenants else row)
+    session.out.table(headers, rows)
     return 0
 
 
 def show(session: CliSession, name: Name) -> int | None:
     """Show a destination's settings. The URL path is hidden because it may contain a token."""
-    found = session.backend().destinations.get(name)
+    destination = session.backend().destinations.get(name)
     if not session.out.is_table:
-        pauses = [pause.as_dict() for pause in _paused(session, found)]
-        closed = _closed(session, found)
-        session.out.document({**found.as_dict(), "paused": bool(pauses), "pauses": pauses, "closed": closed})
+        pauses = [pause.as_dict() for pause in _active_pauses(session, destination)]
+        blocks = _describe_blocks(session, destination)
+        session.out.document({**destination.as_dict(), "paused": bool(pauses), "pauses": pauses, "closed": blocks})
         return 0
-    settings, policy = found.settings, found.settings.policy
-    state = session.out.mark("enabled" if found.enabled else "disabled")
-    if found.disabled_at is not None and not found.enabled:
-        word = "removed" if found.removed else "disabled"
-        state = session.out.mark("disabled", f"{word} {when(found.disabled_at, session.now())}: {found.disabled_why}")
-    limits = settings.timeouts
+    settings, policy = destination.settings, destination.settings.policy
+    state = session.out.mark("enabled" if destination.enabled else "disabled")
+    if destination.disabled_at is not None and not destination.enabled:
+        label = "removed" if destination.removed else "disabled"
+        state = session.out.mark(
+            "disabled", f"{label} {when(destination.disabled_at, session.now())}: {destination.disabled_why}"
+        )
+    timeouts = settings.timeouts
     facts: list[tuple[str, Cell]] = [
-        ("name", found.name),
-        ("id", found.destination_id),
-        ("tenant", found.tenant + (f" / {settings.scope}" if settings.scope else "")),
+        ("name", destination.name),
+        ("id", destination.destination_id),
+        ("tenant", destination.tenant + (f" / {settings.scope}" if settings.scope else "")),
         ("state", state),
         *(
-            ("paused", pause_text(pause, {found.destination_id: found.name}, session.now()))
-            for pause in _paused(session, found)
+            ("paused", pause_text(pause, {destination.destination_id: destination.name}, session.now()))
+            for pause in _active_pauses(session, destination)
         ),
-        *(("blocked", text) for text in _closed(session, found)),
+        *(("blocked", text) for text in _describe_blocks(session, destination)),
         ("url", parse_url(settings.url).origin + "/..."),
-        ("events", "-" if found.removed else ", ".join(settings.event_types) or "* (all)"),
-        ("signed with", _secrets(found, session.now())),
+        ("events", "-" if destination.removed else ", ".join(settings.event_types) or "* (all)"),
+        ("signed with", _describe_secrets(destination, session.now())),
         ("headers", "\n".join(f"{key}: {value}" for key, value in settings.headers) or "-"),
         ("attempts", f"{policy.max_attempts}, within {span(policy.max_age)}"),
         (
@@ -177,12 +190,15 @@ def show(session: CliSession, name: Name) -> int | None:
         ("if unknown", str(policy.on_unknown) + (f" with {settings.confirm}" if settings.confirm else "")),
         (
             "timeouts",
-            f"dns {limits.dns:g} s, connect {limits.connect:g} s, tls {limits.tls:g} s, "
-            f"first byte {limits.first_byte:g} s, total {limits.total:g} s",
+            f"dns {timeouts.dns:g} s, connect {timeouts.connect:g} s, tls {timeouts.tls:g} s, "
+            f"first byte {timeouts.first_byte:g} s, total {timeouts.total:g} s",
         ),
-        ("success statuses", settings.acknowledge + "".join(f", {a} is {b}" for a, b in settings.overrides)),
-        ("duplicates", f"{found.receiver_duplicates:,} reported by the receiver"),
-        ("added", when(found.created_at, session.now())),
+        (
+            "success statuses",
+            settings.acknowledge + "".join(f", {status} is {outcome}" for status, outcome in settings.overrides),
+        ),
+        ("duplicates", f"{destination.receiver_duplicates:,} reported by the receiver"),
+        ("added", when(destination.created_at, session.now())),
     ]
     extra = {
         "CA file": settings.ca_file,
@@ -194,21 +210,21 @@ def show(session: CliSession, name: Name) -> int | None:
     return 0
 
 
-def _closed(session: CliSession, found: Destination) -> list[str]:
+def _describe_blocks(session: CliSession, destination: Destination) -> list[str]:
     """Describe the blocks and open circuit breakers on a destination or its credential scope."""
-    own = (
-        Gate(GateKind.DESTINATION, found.destination_id),
-        Gate(GateKind.CREDENTIAL, found.settings.credential_scope or ""),
+    gates = (
+        Gate(GateKind.DESTINATION, destination.destination_id),
+        Gate(GateKind.CREDENTIAL, destination.settings.credential_scope or ""),
     )
     try:
-        over = [view for view in session.backend().limits.list() if view.gate in own]
+        gate_views = [view for view in session.backend().limits.list() if view.gate in gates]
     except Forbidden:  # the API token is restricted to some tenants
         return []
-    return [text for text in session.backend().insight.describe_blocks(over, session.now()) if text]
+    return [text for text in session.backend().insight.describe_blocks(gate_views, session.now()) if text]
 
 
-def _paused(session: CliSession, found: Destination) -> list[PauseView]:
-    return session.operations.pausing.active_pauses().over(WEBHOOK, found.destination_id, found.tenant)
+def _active_pauses(session: CliSession, destination: Destination) -> list[PauseView]:
+    return session.operations.pausing.active_pauses().over(WEBHOOK, destination.destination_id, destination.tenant)
 
 
 def probe(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
@@ -219,44 +235,46 @@ def probe(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
 
     Example: redrive destination test orders
     """
-    registry = session.backend().destinations
-    found = registry.get(name)
-    tried = registry.test(found.destination_id, tenant=found.tenant, actor=session.actor, reason=reason)
+    destinations = session.backend().destinations
+    destination = destinations.get(name)
+    result = destinations.test(
+        destination.destination_id, tenant=destination.tenant, actor=session.actor, reason=reason
+    )
     if not session.out.is_table:
-        session.out.document({"destination": found.name, **tried.as_dict()})
-        return 0 if tried.delivered else 1
-    session.out.line(_verdict(found.name, tried), style="green" if tried.delivered else "red")
-    if not found.enabled:
-        session.out.note(f"{found.name} is disabled: deliveries for it are held")
-    return 0 if tried.delivered else 1
+        session.out.document({"destination": destination.name, **result.as_dict()})
+        return 0 if result.delivered else 1
+    session.out.line(_describe_test_result(destination.name, result), style="green" if result.delivered else "red")
+    if not destination.enabled:
+        session.out.note(f"{destination.name} is disabled: deliveries for it are held")
+    return 0 if result.delivered else 1
 
 
-def _verdict(name: str, tried: ProbeResult) -> str:
-    seen, outcome, took = tried.observation, tried.outcome, span(tried.duration_us)
+def _describe_test_result(name: str, result: ProbeResult) -> str:
+    observation, outcome, duration = result.observation, result.outcome, span(result.duration_us)
     meaning = f"{outcome.kind.value} ({outcome.category.value})"
-    if isinstance(seen, TransportFailure):
-        detail = f" ({seen.detail})" if seen.detail else ""
-        sent = "the request was sent, and may have been received" if seen.sent else "nothing was sent"
-        where = f"{seen.fault.value} in phase {seen.phase.value}{detail}"
-        return f"not delivered: {where} after {took}; {sent}. Outcome: {meaning}"
-    verdict = f"status {outcome.status} in {took}"
-    if tried.delivered:
-        return f"delivered: {name} responded with {verdict}"
-    return f"not delivered: {verdict}, which means {meaning} for {name}"
+    if isinstance(observation, TransportFailure):
+        detail = f" ({observation.detail})" if observation.detail else ""
+        send_note = "the request was sent, and may have been received" if observation.sent else "nothing was sent"
+        failure_text = f"{observation.fault.value} in phase {observation.phase.value}{detail}"
+        return f"not delivered: {failure_text} after {duration}; {send_note}. Outcome: {meaning}"
+    status_text = f"status {outcome.status} in {duration}"
+    if result.delivered:
+        return f"delivered: {name} responded with {status_text}"
+    return f"not delivered: {status_text}, which means {meaning} for {name}"
 
 
 def enable(session: CliSession, name: Name, reason: WhyNot = None) -> int | None:
     """Enable a destination and release its held deliveries."""
-    registry = session.backend().destinations
-    found = registry.get(name)
+    destinations = session.backend().destinations
+    destination = destinations.get(name)
     with session.out.progress("releasing") as progress:
-        count = registry.enable(
-            found.destination_id, tenant=found.tenant, actor=session.actor, progress=progress, reason=reason
+        count = destinations.enable(
+            destination.destination_id, tenant=destination.tenant, actor=session.actor, progress=progress, reason=reason
         )
     if session.out.is_table:
-        session.out.line(f"{found.name} is enabled; {plural(count, 'delivery')} released")
+        session.out.line(f"{destination.name} is enabled; {plural(count, 'delivery')} released")
     else:
-        session.out.document({"destination_id": found.destination_id, "enabled": True, "released": count})
+        session.out.document({"destination_id": destination.destination_id, "enabled": True, "released": count})
     return 0
 
 
@@ -265,20 +283,20 @@ def disable(session: CliSession, name: Name, reason: Reason, yes: Yes = False) -
 
     Held deliveries use no attempts, but still expire at their maximum age.
     """
-    registry = session.backend().destinations
-    found = registry.get(name)
+    destinations = session.backend().destinations
+    destination = destinations.get(name)
     check_reason(reason)
-    session.out.confirm(f"disable {found.name} and hold its pending deliveries?", yes=yes)
+    session.out.confirm(f"disable {destination.name} and hold its pending deliveries?", yes=yes)
     with session.out.progress("holding") as progress:
-        count = registry.disable(
-            found.destination_id, reason=reason, tenant=found.tenant, actor=session.actor, progress=progress
+        count = destinations.disable(
+            destination.destination_id, reason=reason, tenant=destination.tenant, actor=session.actor, progress=progress
         )
     if session.out.is_table:
-        session.out.line(f"{found.name} is disabled; {plural(count, 'delivery')} held")
-        undo = f"redrive destination enable {_arguments(found)}"
-        session.out.note(f"held deliveries can still expire. Undo with: {undo}")
+        session.out.line(f"{destination.name} is disabled; {plural(count, 'delivery')} held")
+        undo_command = f"redrive destination enable {_command_arguments(destination)}"
+        session.out.note(f"held deliveries can still expire. Undo with: {undo_command}")
     else:
-        session.out.document({"destination_id": found.destination_id, "enabled": False, "held": count})
+        session.out.document({"destination_id": destination.destination_id, "enabled": False, "held": count})
     return 0
 
 
@@ -297,31 +315,33 @@ def remove(
 
     Example: redrive destination remove orders --reason 'customer left'
     """
-    registry, out = session.backend().destinations, session.out
-    found = registry.get(name)
-    affected = registry.preview_removal(found.destination_id, actor=session.actor)
-    if out.is_table:
-        out.line(
-            f"removing {found.name} of tenant {found.tenant} cancels {affected.waiting:,} waiting and "
+    destinations, output = session.backend().destinations, session.out
+    destination = destinations.get(name)
+    affected = destinations.preview_removal(destination.destination_id, actor=session.actor)
+    if output.is_table:
+        output.line(
+            f"removing {destination.name} of tenant {destination.tenant} cancels {affected.waiting:,} waiting and "
             f"{affected.running:,} running deliveries"
         )
     if reason is not None:
         check_reason(reason)
-        out.confirm(f"remove {found.name} permanently?", yes=yes)
-        affected = registry.remove(found.destination_id, reason=reason, actor=session.actor)
-    if not out.is_table:
-        out.document({**affected.as_dict(), "tenant": found.tenant, "removed": found.removed or reason is not None})
+        output.confirm(f"remove {destination.name} permanently?", yes=yes)
+        affected = destinations.remove(destination.destination_id, reason=reason, actor=session.actor)
+    if not output.is_table:
+        output.document(
+            {**affected.as_dict(), "tenant": destination.tenant, "removed": destination.removed or reason is not None}
+        )
     elif reason is None:
-        out.note("preview only; pass --reason to remove the destination")
+        output.note("preview only; pass --reason to remove the destination")
     else:
-        out.line(f"{found.name} is removed; {plural(affected.waiting, 'delivery')} cancelled")
-        out.note(f"its history is kept: redrive delivery list --destination {found.destination_id}")
+        output.line(f"{destination.name} is removed; {plural(affected.waiting, 'delivery')} cancelled")
+        output.note(f"its history is kept: redrive delivery list --destination {destination.destination_id}")
     if affected.running:
-        out.note("requests that are in flight may still succeed")
+        output.note("requests that are in flight may still succeed")
     if affected.dead_letters:
-        out.note(
+        output.note(
             f"{plural(affected.dead_letters, 'dead letter')} cannot be replayed after removal; to close them: "
-            f"redrive dead discard --destination {found.destination_id} --reason ..."
+            f"redrive dead discard --destination {destination.destination_id} --reason ..."
         )
     return 0
 
@@ -350,48 +370,48 @@ def rotate_secret(
     """
     if (secret is None) is (generate is None):
         raise InvalidInput("pass exactly one of --secret and --generate-secret", param="secret")
-    registry = session.backend().destinations
+    destinations = session.backend().destinations
     overlap_us = duration_us(overlap, "overlap")
-    found = registry.get(name)
+    destination = destinations.get(name)
     with new_secret(session, generate) as ref:
-        made = registry.rotate_secret(
-            found.destination_id,
+        updated = destinations.rotate_secret(
+            destination.destination_id,
             ref or str(secret),
             overlap_us=overlap_us,
-            tenant=found.tenant,
+            tenant=destination.tenant,
             actor=session.actor,
             reason=reason,
         )
     expiry = f"the old secrets expire in {duration_text(overlap_us)}"
-    _print(session, made, f"{made.name} signs with {made.settings.secrets[0].ref}; {expiry}")
-    _secret_note(session, {"generate_secret": generate})
+    _print_destination(session, updated, f"{updated.name} signs with {updated.settings.secrets[0].ref}; {expiry}")
+    _print_secret_note(session, {"generate_secret": generate})
     return 0
 
 
-def _arguments(found: Destination) -> str:
+def _command_arguments(destination: Destination) -> str:
     """Format the arguments that identify a destination in a suggested command."""
-    return f"{found.name} --tenant {shlex.quote(found.tenant)}"
+    return f"{destination.name} --tenant {shlex.quote(destination.tenant)}"
 
 
-def _print(session: CliSession, made: Destination, text: str) -> None:
+def _print_destination(session: CliSession, destination: Destination, text: str) -> None:
     if session.out.is_table:
         session.out.line(text)
     else:
-        session.out.document(made.as_dict())
+        session.out.document(destination.as_dict())
 
 
-def _secrets(found: Destination, now: int) -> str:
-    shown = [
+def _describe_secrets(destination: Destination, now: int) -> str:
+    active_secrets = [
         secret.ref + ("" if secret.until is None else f" (until {when(secret.until, now)})")
-        for secret in found.settings.secrets
+        for secret in destination.settings.secrets
         if secret.until is None or secret.until > now
     ]
-    if found.settings.secrets and not shown:
+    if destination.settings.secrets and not active_secrets:
         return "every secret has expired: deliveries are deferred until you run redrive destination rotate-secret"
-    return "\n".join(shown) or "nothing: requests are not signed"
+    return "\n".join(active_secrets) or "nothing: requests are not signed"
 
 
-def _secret_note(session: CliSession, options: Mapping[str, Any]) -> None:
+def _print_secret_note(session: CliSession, options: Mapping[str, Any]) -> None:
     if options.get("generate_secret"):
         file = Path(options["generate_secret"]).absolute()
         session.out.note(f"the signing secret is in {file} (mode 0600); the receiver needs it to verify signatures")

@@ -72,32 +72,32 @@ def doctor(
     else:
         from redrive.doctor.diagnosis import examine
 
-        reader = _reader(queue, column or (), day_first)
-        diagnosis = examine(reader.entries(_read(log)))
+        reader = _build_reader(queue, column or (), day_first)
+        diagnosis = examine(reader.entries(_read_log(log)))
         diagnosis = replace(diagnosis, notes=(*reader.notes, *diagnosis.notes))
     if session.out.is_table:
-        _print_diagnosis(session, diagnosis, own=log is None)
+        _print_diagnosis(session, diagnosis, from_ledger=log is None)
     else:
         session.out.document(diagnosis.as_dict())
     return 5 if diagnosis.suspects else 0
 
 
-def _reader(queue: str | None, columns: Sequence[str], day_first: bool | None) -> LogReader:
+def _build_reader(queue: str | None, columns: Sequence[str], day_first: bool | None) -> LogReader:
     from redrive.doctor.queues import LogFormat, LogReader
 
     if queue is not None and queue not in list(LogFormat):
         raise InvalidInput(f"queue must be one of {', '.join(LogFormat)}", param="queue")
     pairs = [pair.partition("=") for pair in columns]
-    if wrong := [name for name, mark, theirs in pairs if not (name and mark and theirs)]:
+    if invalid := [name for name, separator, log_column in pairs if not (name and separator and log_column)]:
         raise InvalidInput(
-            f"column must be NAME=THEIRS, not {wrong[0]!r}", param="column", hint="for example id=job_ref"
+            f"column must be NAME=THEIRS, not {invalid[0]!r}", param="column", hint="for example id=job_ref"
         )
     return LogReader(
-        None if queue is None else LogFormat(queue), {name: theirs for name, _, theirs in pairs}, day_first
+        None if queue is None else LogFormat(queue), {name: log_column for name, _, log_column in pairs}, day_first
     )
 
 
-def _read(name: str) -> bytes:
+def _read_log(name: str) -> bytes:
     from redrive.doctor.rows import MAX_BYTES
 
     data = read_file(name, "from", MAX_BYTES)
@@ -110,32 +110,32 @@ def _read(name: str) -> bytes:
     return data
 
 
-def _print_diagnosis(session: CliSession, diagnosis: Diagnosis, *, own: bool) -> None:
+def _print_diagnosis(session: CliSession, diagnosis: Diagnosis, *, from_ledger: bool) -> None:
     from redrive.doctor.timeline import timeline
 
-    out = session.out
-    out.line(
+    output = session.out
+    output.line(
         f"{plural(diagnosis.entries, 'entry')} from {utc(diagnosis.first_at)} to {utc(diagnosis.last_at)}: "
         f"{plural(diagnosis.attempts, 'attempt')} for {plural(diagnosis.deliveries, 'delivery')}"
     )
     for number, suspect in enumerate(diagnosis.suspects[:_MAX_SHOWN], 1):
-        out.line("")
-        out.line(f"{number}. {_title(suspect)}", style="bold")
+        output.line("")
+        output.line(f"{number}. {_title(suspect)}", style="bold")
         for finding in suspect.findings:
-            out.line(f"   {finding.evidence}")
-            out.line(f"   -> {finding.advice}")
+            output.line(f"   {finding.evidence}")
+            output.line(f"   -> {finding.advice}")
         if suspect.delivery.budgets:
-            out.line("")
+            output.line("")
         for at, text in timeline(suspect.delivery):
-            out.line(f"   {utc(at) if at is not None else ' ' * 20}  {text}")
-        if own and suspect.delivery.budgets:
-            out.line(f"   redrive delivery timeline {suspect.delivery.budgets[-1].job}")
+            output.line(f"   {utc(at) if at is not None else ' ' * 20}  {text}")
+        if from_ledger and suspect.delivery.budgets:
+            output.line(f"   redrive delivery timeline {suspect.delivery.budgets[-1].job}")
     if len(diagnosis.suspects) > _MAX_SHOWN:
-        out.note(f"and {len(diagnosis.suspects) - _MAX_SHOWN:,} more with fewer attempts: -o json has them all")
+        output.note(f"and {len(diagnosis.suspects) - _MAX_SHOWN:,} more with fewer attempts: -o json has them all")
     if not diagnosis.suspects:
-        out.line("nothing suspicious: no delivery had its retry budget reset", style="bold")
+        output.line("nothing suspicious: no delivery had its retry budget reset", style="bold")
     for note in diagnosis.notes:
-        out.note(f"note: {note}")
+        output.note(f"note: {note}")
 
 
 def _title(suspect: ProblemGroup) -> str:
@@ -143,6 +143,6 @@ def _title(suspect: ProblemGroup) -> str:
     if suspect.of_destination:
         return f"{delivery.destination or 'everything'}: {plural(suspect.alike, 'delivery')}"
     name = delivery.event or delivery.budgets[0].job
-    to = f" to {delivery.destination}" if delivery.destination else ""
-    more = f", and {plural(suspect.alike - 1, 'delivery')} like it" if suspect.alike > 1 else ""
-    return f"{name}{to}{more}: {plural(suspect.attempts, 'attempt')}"
+    destination_text = f" to {delivery.destination}" if delivery.destination else ""
+    similar_text = f", and {plural(suspect.alike - 1, 'delivery')} like it" if suspect.alike > 1 else ""
+    return f"{name}{destination_text}{similar_text}: {plural(suspect.attempts, 'attempt')}"

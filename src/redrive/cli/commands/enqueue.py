@@ -108,8 +108,8 @@ def enqueue(
 
     Example: redrive enqueue send_receipt '{"order": 42}' --key order-42 --app shop.tasks:app
     """
-    given = [bool(key), key_json is not None, unique]
-    if sum(given) != 1:
+    key_options = [bool(key), key_json is not None, unique]
+    if sum(key_options) != 1:
         raise InvalidInput(
             "pass exactly one of --key, --key-json and --unique",
             param="key",
@@ -118,16 +118,20 @@ def enqueue(
     identity: Any = UNIQUE
     if key:
         identity = key[0] if len(key) == 1 else tuple(key)
-        _refuse_look_alike(session, identity, "key", lambda one: delivery_identity(handler, session.tenant, one))
+        _refuse_look_alike(
+            session, identity, "key", lambda candidate: delivery_identity(handler, session.tenant, candidate)
+        )
     elif key_json is not None:
-        identity = _key_of(key_json, "key_json")
+        identity = _parse_json_key(key_json, "key_json")
     app = session.backend(handlers=not allow_unknown)
-    limit = app.max_payload_bytes
-    body = app.rejections.count_error(lambda: parse_json_bytes(as_utf8(read_payload(payload, limit)), unique_keys=True))
-    own = app.job_handlers.get(handler)
+    max_bytes = app.max_payload_bytes
+    body = app.rejections.count_error(
+        lambda: parse_json_bytes(as_utf8(read_payload(payload, max_bytes)), unique_keys=True)
+    )
+    job_handler = app.job_handlers.get(handler)
     policy: Policy | None = JOBS if default_policy else None
     if any(value is not None for value in options.values()):
-        policy = with_options(own.policy if policy is None and own is not None else JOBS, options)
+        policy = with_options(job_handler.policy if policy is None and job_handler is not None else JOBS, options)
     try:
         job = app.enqueue(
             handler,
@@ -155,14 +159,14 @@ def enqueue(
         if exc.param == "policy" and policy is None:
             exc.hint = "pass retry options, such as --max-attempts 5 --unknown hold, or --default-policy"
         raise
-    over = _exceeded_limits(session, [job.delivery_id]) if job.created else []
+    exceeded_limits = _exceeded_limits(session, [job.delivery_id]) if job.created else []
     if not session.out.is_table:
-        shown = {"delivery": job.delivery_id, "created": job.created, "over_ceiling": over}
+        document = {"delivery": job.delivery_id, "created": job.created, "over_ceiling": exceeded_limits}
         extra = {"state": None if job.created else job.state, "replaced": job.replaced}
-        session.out.document(shown | {name: value for name, value in extra.items() if value})
+        session.out.document(document | {name: value for name, value in extra.items() if value})
         return 0
     if job.created:
-        session.out.line(f"{job.delivery_id} accepted{_over(over)}")
+        session.out.line(f"{job.delivery_id} accepted{_over_limit_suffix(exceeded_limits)}")
     else:
         session.out.line(f"{job.delivery_id} already exists with the same payload; nothing was added")
     if job.replaced:
@@ -184,7 +188,7 @@ def _exceeded_limits(session: CliSession, deliveries: Sequence[str]) -> list[str
         return None
 
 
-def _over(gates: list[str] | None) -> str:
+def _over_limit_suffix(gates: list[str] | None) -> str:
     """Format a suffix that names the exceeded queue depth limits, if any."""
     return f" over the queue depth limit of {' and '.join(gates)}" if gates else ""
 
@@ -192,14 +196,14 @@ def _over(gates: list[str] | None) -> str:
 def _handler_hint(session: CliSession, handlers: list[str]) -> str:
     if session.settings.app is None:
         return "load your application with --app MODULE:ATTR, or pass --allow-unknown and a retry policy"
-    known = ", ".join(sorted(handlers)) or "none"
+    handler_names = ", ".join(sorted(handlers)) or "none"
     return (
-        f"{session.settings.app} has: {known}. For another application's handler, pass --allow-unknown and a "
+        f"{session.settings.app} has: {handler_names}. For another application's handler, pass --allow-unknown and a "
         "retry policy"
     )
 
 
-def _key_of(text: str, param: str) -> Any:
+def _parse_json_key(text: str, param: str) -> Any:
     try:
         return read_key(parse_json_bytes(text.encode("utf-8", "surrogateescape")), param)
     except PayloadInvalid as exc:
@@ -210,18 +214,18 @@ def _key_of(text: str, param: str) -> Any:
 def _refuse_look_alike(session: CliSession, key: Any, param: str, identities: Callable[[Any], bytes]) -> None:
     """Reject a string key that looks like a stored key of another type, since it would not be deduplicated."""
     try:
-        found = session.operations.find_similar_key(key, identities, event=param == "event_id")
+        similar_key = session.operations.find_similar_key(key, identities, event=param == "event_id")
     except RedriveError:
         return  # The ledger is unreadable or the role is producer-only. Submitting reports any real problem.
-    if found is None:
+    if similar_key is None:
         return
     flag = f"--{param.replace('_', '-')}"
     raise InvalidInput(
-        f"{flag} is the string {_json_of(key)}, but the ledger has {_json_of(found)}; keys of different types are not "
+        f"{flag} is the string {_key_to_json(key)}, but the ledger has {_key_to_json(similar_key)}; keys of different types are not "
         "deduplicated, so the work would run again",
         param=param,
-        hint=f"to match the existing key, pass {flag}-json {shlex.quote(_json_of(found))}; to use the string, pass "
-        f"{flag}-json {shlex.quote(_json_of(key))}",
+        hint=f"to match the existing key, pass {flag}-json {shlex.quote(_key_to_json(similar_key))}; to use the string, pass "
+        f"{flag}-json {shlex.quote(_key_to_json(key))}",
     )
 
 
@@ -233,16 +237,16 @@ def _as_published(session: CliSession, key: Any, body: bytes, content_type: str)
     from redrive.webhooks.publish import is_json_type
 
     try:
-        before = session.operations.event_payload(session.tenant, key) if is_json_type(content_type) else None
-        if before is not None and before[0] == content_type:
-            known, given = (canonical_json(parse_json_bytes(one)) for one in (before[1], body))
-            return before[1] if known == given else body
+        stored_event = session.operations.event_payload(session.tenant, key) if is_json_type(content_type) else None
+        if stored_event is not None and stored_event[0] == content_type:
+            stored_json, new_json = (canonical_json(parse_json_bytes(payload)) for payload in (stored_event[1], body))
+            return stored_event[1] if stored_json == new_json else body
     except RedriveError:
         pass  # Publishing reports any problem with the payload or the ledger.
     return body
 
 
-def _json_of(key: Any) -> str:
+def _key_to_json(key: Any) -> str:
     return json.dumps(key, default=lambda part: {"uuid": str(part)}, ensure_ascii=False)
 
 
@@ -284,16 +288,16 @@ def publish(
         )
     identity: Any = UNIQUE
     if event_id_json is not None:
-        identity = _key_of(event_id_json, "event_id_json")
+        identity = _parse_json_key(event_id_json, "event_id_json")
     elif event_id is not None:
         identity = event_id
-        _refuse_look_alike(session, identity, "event_id", lambda one: event_identity(session.tenant, one))
+        _refuse_look_alike(session, identity, "event_id", lambda candidate: event_identity(session.tenant, candidate))
     app = session.backend()
     body = app.rejections.count_error(lambda: read_event(payload, app.max_payload_bytes, content_type))
     if identity is not UNIQUE:
         body = _as_published(session, identity, body, content_type)
     try:
-        done = app.publish(
+        publication = app.publish(
             event_type,
             body,
             event_id=identity,
@@ -302,29 +306,39 @@ def publish(
             content_type=content_type,
         )
     except RedriveError as exc:
-        plain = content_type == "application/json" and not looks_like_json(body)
-        if exc.code == "payload_invalid" and exc.hint is None and plain:
+        is_not_json = content_type == "application/json" and not looks_like_json(body)
+        if exc.code == "payload_invalid" and exc.hint is None and is_not_json:
             exc.hint = "if the payload is not JSON, pass its media type, such as --content-type text/plain"
         raise
-    over = _exceeded_limits(session, done.deliveries) if done.created else []
+    exceeded_limits = _exceeded_limits(session, publication.deliveries) if publication.created else []
     if not session.out.is_table:
-        shown = {"event": done.event_id, "created": done.created, "deliveries": list(done.deliveries)}
-        session.out.document({**shown, "over_ceiling": over})
+        document = {
+            "event": publication.event_id,
+            "created": publication.created,
+            "deliveries": list(publication.deliveries),
+        }
+        session.out.document({**document, "over_ceiling": exceeded_limits})
         return 0
-    if done.created:
-        accepted = f", accepted{_over(over)}" if over else ""
-        session.out.line(f"{done.event_id} published: {plural(len(done.deliveries), 'delivery')}{accepted}")
+    if publication.created:
+        limit_note = f", accepted{_over_limit_suffix(exceeded_limits)}" if exceeded_limits else ""
+        session.out.line(
+            f"{publication.event_id} published: {plural(len(publication.deliveries), 'delivery')}{limit_note}"
+        )
     else:
         # Duplicates are counted per delivery, so an event with three destinations counts three times.
-        again = f" ({plural(len(done.deliveries), 'delivery')} deduplicated)" if done.deliveries else ""
-        session.out.line(f"{done.event_id} was published before, with the same payload; nothing was added{again}")
-    for delivery in done.deliveries:
+        duplicate_note = (
+            f" ({plural(len(publication.deliveries), 'delivery')} deduplicated)" if publication.deliveries else ""
+        )
+        session.out.line(
+            f"{publication.event_id} was published before, with the same payload; nothing was added{duplicate_note}"
+        )
+    for delivery in publication.deliveries:
         session.out.line(f"  {delivery}")
-    if not done.deliveries:
+    if not publication.deliveries:
         session.out.note(
             f"no destination of tenant {session.tenant!r} subscribed to {event_type} when it was published, so "
             "nothing is sent. See: redrive destination list"
         )
     else:
-        session.out.note(f"track it with: redrive delivery timeline {done.deliveries[0]}")
+        session.out.note(f"track it with: redrive delivery timeline {publication.deliveries[0]}")
     return 0

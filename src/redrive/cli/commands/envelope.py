@@ -22,31 +22,37 @@ def list_(session: CliSession) -> int | None:
     version and you will not replay dead letters of that version.
     """
     view = session.operations.envelopes()
-    out = session.out
-    if not out.is_table:
-        shown = view.as_dict()
-        out.records(shown.pop("items"), shown)
+    output = session.out
+    if not output.is_table:
+        document = view.as_dict()
+        output.records(document.pop("items"), document)
         return 0
     if not view.items:
-        out.note("there are no unfinished deliveries, and no worker is running")
+        output.note("there are no unfinished deliveries, and no worker is running")
         return 0
     pauses = session.operations.pausing.active_pauses().pauses
-    paused = {pause.name for pause in pauses if pause.kind in ("all", "handler")}  # "" is the global pause.
-    head = ("HANDLER", "ENVELOPE", "POLICY", "WAITING", "LEASED", "HELD", "OLDEST", "DECODED BY")
-    out.table(head, [_row(item, paused, view.now_at) for item in view.items], right=("WAITING", "LEASED", "HELD"))
+    paused_handlers = {pause.name for pause in pauses if pause.kind in ("all", "handler")}  # "" is the global pause.
+    headers = ("HANDLER", "ENVELOPE", "POLICY", "WAITING", "LEASED", "HELD", "OLDEST", "DECODED BY")
+    output.table(
+        headers,
+        [_table_row(item, paused_handlers, view.now_at) for item in view.items],
+        right=("WAITING", "LEASED", "HELD"),
+    )
     if not view.complete:
-        out.warn("too many unfinished deliveries to scan: versions may be missing from this list")
-    elif spare := _spare(view):
-        out.note(f"no unfinished delivery needs these decoders: {', '.join(spare)}; replayed dead letters still might")
+        output.warn("too many unfinished deliveries to scan: versions may be missing from this list")
+    elif unused := _unused_versions(view):
+        output.note(
+            f"no unfinished delivery needs these decoders: {', '.join(unused)}; replayed dead letters still might"
+        )
     return 0
 
 
-def _row(item: EnvelopeView, paused: AbstractSet[str], now: int) -> tuple[Any, ...]:
-    waiting, decoded = str(item.waiting), "no live worker"
-    if item.waiting.count and not paused.isdisjoint(("", item.handler)):
+def _table_row(item: EnvelopeView, paused_handlers: AbstractSet[str], now: int) -> tuple[Any, ...]:
+    waiting, decoded_by = str(item.waiting), "no live worker"
+    if item.waiting.count and not paused_handlers.isdisjoint(("", item.handler)):
         waiting += " (paused)"
     if item.workers:
-        decoded = f"{plural(item.workers, 'worker')} ({', '.join(item.worker_versions)})"
+        decoded_by = f"{plural(item.workers, 'worker')} ({', '.join(item.worker_versions)})"
     return (
         item.handler,
         f"v{item.envelope_version}",
@@ -55,23 +61,23 @@ def _row(item: EnvelopeView, paused: AbstractSet[str], now: int) -> tuple[Any, .
         str(item.leased),
         str(item.held),
         "-" if item.oldest_at is None else ago(item.oldest_at, now),
-        decoded,
+        decoded_by,
     )
 
 
-def _spare(view: Envelopes) -> list[str]:
+def _unused_versions(view: Envelopes) -> list[str]:
     """List the payload versions that workers can decode but no unfinished delivery uses, as in ``email v1``.
 
     A handler's only version is excluded, because that handler is merely idle.
     """
-    decoded: dict[str, set[int]] = {}
+    decodable_versions: dict[str, set[int]] = {}
     for item in view.items:
         if item.workers:
-            decoded.setdefault(item.handler, set()).add(item.envelope_version)
+            decodable_versions.setdefault(item.handler, set()).add(item.envelope_version)
     return [
         f"{item.handler} v{item.envelope_version}"
         for item in view.items
-        if item.policy_version is None and len(decoded[item.handler]) > 1
+        if item.policy_version is None and len(decodable_versions[item.handler]) > 1
     ]
 
 

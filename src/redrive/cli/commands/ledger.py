@@ -19,7 +19,7 @@ LedgerOnly = Annotated[
 ]
 
 
-def _source(session: CliSession) -> tuple[str, str]:
+def _source_ledger(session: CliSession) -> tuple[str, str]:
     """Return the SQLite ledger's URL and environment. ``--ledger`` applies even if the application uses another."""
     settings = session.settings
     if not session.flags.get("ledger") or settings.app is None:
@@ -43,25 +43,27 @@ def copy(session: CliSession, to: Target, ledger_only: LedgerOnly = False, reaso
 
     if reason is not None:
         check_reason(reason)
-    (url, environment), out = _source(session), session.out
-    with out.progress("copying rows") as progress:
-        copied = copy_ledger(
+    (url, environment), output = _source_ledger(session), session.out
+    with output.progress("copying rows") as progress:
+        copy_result = copy_ledger(
             url, to, environment, actor=session.actor, reason=reason, ledger_only=ledger_only, progress=progress
         )
-    if out.is_table:
-        done = f"copied {plural(sum(copied.rows.values()), 'row')}" if copied.rows else "already copied"
-        out.line(f"{done} to {copied.target}; the SQLite ledger is now read-only")
-    with closing(opening.open_ledger(to, environment)) as ledger, out.progress("verifying") as progress:
+    if output.is_table:
+        summary = f"copied {plural(sum(copy_result.rows.values()), 'row')}" if copy_result.rows else "already copied"
+        output.line(f"{summary} to {copy_result.target}; the SQLite ledger is now read-only")
+    with closing(opening.open_ledger(to, environment)) as ledger, output.progress("verifying") as progress:
         report = verify(ledger, progress)
     session.status = 0 if report.ok else 1
-    if not out.is_table:
-        out.document({**copied.as_dict(), "verify": report.as_dict(), "ok": report.ok})
+    if not output.is_table:
+        output.document({**copy_result.as_dict(), "verify": report.as_dict(), "ok": report.ok})
         return session.status
-    print_report(out, report)
+    print_report(output, report)
     if report.ok:
-        out.note("next, unless this was a trial: change the ledger URL of your workers and producers, and start them")
+        output.note(
+            "next, unless this was a trial: change the ledger URL of your workers and producers, and start them"
+        )
     else:
-        out.note(
+        output.note(
             "to check the SQLite ledger, run: redrive verify; to return to it, run: redrive ledger reopen --reason TEXT"
         )
     return session.status
@@ -78,7 +80,7 @@ def reopen(session: CliSession, reason: Reason, yes: Yes = False) -> int | None:
     from redrive.ledger.transfer import source
 
     check_reason(reason)
-    url, environment = _source(session)
+    url, environment = _source_ledger(session)
     session.out.confirm("reopen the SQLite ledger? Deliveries that finished on PostgreSQL will run again.", yes=yes)
     reopened = source.reopen(url, environment, actor=session.actor, reason=reason)
     if session.out.is_table:

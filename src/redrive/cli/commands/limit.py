@@ -49,16 +49,22 @@ def set_(
 
     Example: redrive limit set --destination orders --rate 100/min --concurrency 5
     """
-    gate, known = gate_of(session, options, ahead=True)
-    given = {"rate": rate, "burst": burst, "concurrency": concurrency, "weight": weight, "max_waiting": max_waiting}
-    changes: dict[str, Any] = {name: _value(name, text) for name, text in given.items() if text is not None}
+    gate, is_known = gate_of(session, options, ahead=True)
+    raw_limits = {
+        "rate": rate,
+        "burst": burst,
+        "concurrency": concurrency,
+        "weight": weight,
+        "max_waiting": max_waiting,
+    }
+    changes: dict[str, Any] = {name: _parse_limit(name, text) for name, text in raw_limits.items() if text is not None}
     if when_full is not None:
         changes["when_full"] = LIMIT_OPTIONS["when_full"](when_full, "when_full")
-    made = session.backend().limits.set(gate, reason=reason, actor=session.actor, **changes)
+    view = session.backend().limits.set(gate, reason=reason, actor=session.actor, **changes)
     if not session.out.is_table:
-        session.out.document({**gate_json(session, made), "known": known})
+        session.out.document({**gate_json(session, view), "known": is_known})
         return 0
-    session.out.line(f"{gate_text(made.kind, made.name, _names(session))}: {_limits(made)}")
+    session.out.line(f"{gate_text(view.kind, view.name, _scope_labels(session))}: {_limits_text(view)}")
     return 0
 
 
@@ -68,9 +74,9 @@ def clear(session: CliSession, options: dict[str, Any], reason: WhyNot = None) -
     To remove a single limit, set it to none, as in limit set --rate none.
     """
     limits = session.backend().limits
-    gate, _ = at_gate(session, options, lambda one: limits.clear(one, reason=reason, actor=session.actor))
+    gate, _ = at_gate(session, options, lambda candidate: limits.clear(candidate, reason=reason, actor=session.actor))
     if session.out.is_table:
-        session.out.line(f"cleared the limits of {gate_text(gate.kind.label, gate.name, _names(session))}")
+        session.out.line(f"cleared the limits of {gate_text(gate.kind.label, gate.name, _scope_labels(session))}")
     else:
         session.out.document({"kind": gate.kind.label, "name": gate.name, "cleared": True})
     return 0
@@ -83,9 +89,9 @@ def unblock(
 ) -> int | None:
     """Lift a block caused by responses such as 429 Too Many Requests, and close the circuit breaker."""
     limits = session.backend().limits
-    gate, _ = at_gate(session, options, lambda one: limits.unblock(one, reason=reason, actor=session.actor))
+    gate, _ = at_gate(session, options, lambda candidate: limits.unblock(candidate, reason=reason, actor=session.actor))
     if session.out.is_table:
-        session.out.line(f"{gate_text(gate.kind.label, gate.name, _names(session))} is not blocked any more")
+        session.out.line(f"{gate_text(gate.kind.label, gate.name, _scope_labels(session))} is not blocked any more")
     else:
         session.out.document({"kind": gate.kind.label, "name": gate.name, "blocked": False})
     return 0
@@ -93,29 +99,29 @@ def unblock(
 
 def list_(session: CliSession) -> int | None:
     """List active limits, blocks, pauses and tripped circuit breakers."""
-    found = session.backend().limits.list()
+    views = session.backend().limits.list()
     if not session.out.is_table:
-        session.out.records(gates_json(session, found))
+        session.out.records(gates_json(session, views))
         return 0
-    if not found:
+    if not views:
         session.out.note("no limits are set; see: redrive limit set --help")
         return 0
-    names = _names(session)
+    names = _scope_labels(session)
     rows: list[list[Cell]] = [
         [
-            gate_text(item.kind, item.name, names),
-            _limits(item),
-            _use(item),
-            _closed(item),
-            (item.limited_by if item.origin == "operator" else item.origin) or "-",
+            gate_text(view.kind, view.name, names),
+            _limits_text(view),
+            _usage_text(view),
+            _blocks_text(view),
+            (view.limited_by if view.origin == "operator" else view.origin) or "-",
         ]
-        for item in found
+        for view in views
     ]
     session.out.table(["GATE", "LIMITS", "IN USE", "CLOSED", "SET BY"], rows)
     return 0
 
 
-def _value(name: str, text: str) -> Rate | int | None:
+def _parse_limit(name: str, text: str) -> Rate | int | None:
     """Parse the value of one limit. None removes the limit."""
     if text == "none":
         return 1 if name == "weight" else None
@@ -126,40 +132,40 @@ def _value(name: str, text: str) -> Rate | int | None:
     return int(text)
 
 
-def _names(session: CliSession) -> dict[str, str]:
+def _scope_labels(session: CliSession) -> dict[str, str]:
     return session.operations.naming.labels()
 
 
-def _limits(item: GateView) -> str:
+def _limits_text(view: GateView) -> str:
     parts = []
-    if item.rate is not None:
-        parts.append(f"{item.rate}, burst {item.burst}")
-    if item.concurrency is not None:
-        parts.append(f"{item.concurrency} at once")
-    if item.weight != 1:
-        parts.append(f"weight {item.weight}")
-    if item.max_waiting is not None:
-        parts.append(f"{item.max_waiting:,} waiting, then {item.when_full}")
+    if view.rate is not None:
+        parts.append(f"{view.rate}, burst {view.burst}")
+    if view.concurrency is not None:
+        parts.append(f"{view.concurrency} at once")
+    if view.weight != 1:
+        parts.append(f"weight {view.weight}")
+    if view.max_waiting is not None:
+        parts.append(f"{view.max_waiting:,} waiting, then {view.when_full}")
     return "; ".join(parts) or "-"
 
 
-def _use(item: GateView) -> str:
+def _usage_text(view: GateView) -> str:
     parts = []
-    if item.burst is not None and item.tokens is not None:
-        parts.append(f"{item.burst - item.tokens} of {item.burst} tokens")
-    if item.concurrency is not None:
-        parts.append(f"{item.in_use} of {item.concurrency} running")
+    if view.burst is not None and view.tokens is not None:
+        parts.append(f"{view.burst - view.tokens} of {view.burst} tokens")
+    if view.concurrency is not None:
+        parts.append(f"{view.in_use} of {view.concurrency} running")
     return ", ".join(parts) or "-"
 
 
-def _closed(item: GateView) -> str:
+def _blocks_text(view: GateView) -> str:
     parts = []
-    if item.paused:
-        parts.append("paused" + (f" until {utc(item.paused_until_at)}" if item.paused_until_at is not None else ""))
-    if item.blocked_until_at is not None:
-        parts.append(f"blocked until {utc(item.blocked_until_at)} ({item.blocked_why})")
-    if item.breaker != "closed":
-        parts.append(f"breaker {item.breaker}")
+    if view.paused:
+        parts.append("paused" + (f" until {utc(view.paused_until_at)}" if view.paused_until_at is not None else ""))
+    if view.blocked_until_at is not None:
+        parts.append(f"blocked until {utc(view.blocked_until_at)} ({view.blocked_why})")
+    if view.breaker != "closed":
+        parts.append(f"breaker {view.breaker}")
     return ", ".join(parts) or "-"
 
 

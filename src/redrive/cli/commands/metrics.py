@@ -39,24 +39,24 @@ def metrics(session: CliSession, listen: Listen = None) -> int | None:
         return 0
     from redrive.insight.exporter import PATH, Exporter
 
-    host, port = _address(listen)
+    host, port = _parse_address(listen)
     app.ledger  # noqa: B018 - open it now, to fail before serving
     try:
         server = Exporter(host, port, app.metrics)
     except OSError as exc:
         raise InvalidInput(f"cannot listen on {listen}: {exc.strerror or exc}", param="listen") from None
     with server:
-        before = signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=server.shutdown).start())
-        shown = f"[{host}]" if ":" in host else host
-        session.out.note(f"metrics at http://{shown}:{server.server_address[1]}{PATH}; Ctrl-C stops")
+        previous_handler = signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=server.shutdown).start())
+        display_host = f"[{host}]" if ":" in host else host
+        session.out.note(f"metrics at http://{display_host}:{server.server_address[1]}{PATH}; Ctrl-C stops")
         try:
             server.serve_forever()
         finally:
-            signal.signal(signal.SIGTERM, before)
+            signal.signal(signal.SIGTERM, previous_handler)
     return 0
 
 
-def _address(text: str) -> tuple[str, int]:
+def _parse_address(text: str) -> tuple[str, int]:
     """Parse ``127.0.0.1:9464``, ``[::1]:9464`` or a bare port, which binds to loopback."""
     host, _, port = text.rpartition(":")
     if not port.isascii() or not port.isdigit() or int(port) > 65535:

@@ -59,15 +59,15 @@ def pause(
     check_reason(reason)
     gate, _ = gate_of(session, options)
     for_us = None if lasts is None else duration_us(lasts, "for")
-    made = session.operations.pausing.pause(
+    new_pause = session.operations.pausing.pause(
         gate, reason=reason, actor=session.actor, for_us=for_us, stop_age=age is PauseAgeOption.STOP, replace=replace
     )
     if not session.out.is_table:
-        session.out.document(gate_json(session, made))
+        session.out.document(gate_json(session, new_pause))
         return 0
-    session.out.line(pause_text(made, session.operations.naming.labels(), made.paused_at))
-    named = gate_options(made.kind, made.name, session.operations.destination_names())
-    session.out.note(f"running attempts will finish. Undo with: redrive resume {named} --reason over")
+    session.out.line(pause_text(new_pause, session.operations.naming.labels(), new_pause.paused_at))
+    scope_options = gate_options(new_pause.kind, new_pause.name, session.operations.destination_names())
+    session.out.note(f"running attempts will finish. Undo with: redrive resume {scope_options} --reason over")
     return 0
 
 
@@ -94,33 +94,33 @@ def resume(
     """
     pausing = session.operations.pausing
 
-    def in_doubt(one: Gate) -> Count | None:
-        return pausing.in_doubt(one, actor=session.actor, paused=True)
+    def count_ambiguous(scope: Gate) -> Count | None:
+        return pausing.in_doubt(scope, actor=session.actor, paused=True)
 
     if dry_run:
-        gate, ambiguous = at_gate(session, options, in_doubt)
+        gate, ambiguous = at_gate(session, options, count_ambiguous)
         _report_ambiguous(session, gate, ambiguous, "will be retried when you resume")
         return 0
     check_reason(reason or "")
 
-    def end(one: Gate) -> tuple[PauseView, Count | None]:
-        ambiguous = in_doubt(one)  # Count before workers can start them.
-        return pausing.resume(one, reason=reason or "", actor=session.actor, progress=progress), ambiguous
+    def end_pause(scope: Gate) -> tuple[PauseView, Count | None]:
+        ambiguous = count_ambiguous(scope)  # Count before workers can start them.
+        return pausing.resume(scope, reason=reason or "", actor=session.actor, progress=progress), ambiguous
 
     with session.out.progress("extending deadlines") as progress:
-        gate, (ended, ambiguous) = at_gate(session, options, end)
+        gate, (ended_pause, ambiguous) = at_gate(session, options, end_pause)
     if not session.out.is_table:
-        session.out.document({**gate_json(session, ended), "in_doubt": _count_json(ambiguous)})
+        session.out.document({**gate_json(session, ended_pause), "in_doubt": _count_json(ambiguous)})
         return 0
     names = session.operations.naming.labels()
-    session.out.line(f"{gate_text(ended.kind, ended.name, names)} is not paused any more")
+    session.out.line(f"{gate_text(ended_pause.kind, ended_pause.name, names)} is not paused any more")
     if ambiguous is None or ambiguous.count or ambiguous.more:
         _report_ambiguous(session, gate, ambiguous, "will now be retried")
-    left = pausing.active_pauses().pauses
-    if left and gate != Gate(GateKind.ALL) and any(one.kind == "all" for one in left):
+    active_pauses = pausing.active_pauses().pauses
+    if active_pauses and gate != Gate(GateKind.ALL) and any(view.kind == "all" for view in active_pauses):
         session.out.warn("everything is still paused: redrive resume --all --reason over")
-    elif left:
-        session.out.note(f"{plural(len(left), 'pause')} still active; see: redrive status")
+    elif active_pauses:
+        session.out.note(f"{plural(len(active_pauses), 'pause')} still active; see: redrive status")
     return 0
 
 
@@ -128,7 +128,7 @@ def _count_json(ambiguous: Count | None) -> dict[str, Any] | None:
     return None if ambiguous is None else ambiguous.as_dict()
 
 
-def _report_ambiguous(session: CliSession, gate: Gate, ambiguous: Count | None, then: str) -> None:
+def _report_ambiguous(session: CliSession, gate: Gate, ambiguous: Count | None, consequence: str) -> None:
     """Report how many waiting deliveries in the scope could take effect twice."""
     if not session.out.is_table:
         session.out.document({"in_doubt": _count_json(ambiguous)})
@@ -139,10 +139,10 @@ def _report_ambiguous(session: CliSession, gate: Gate, ambiguous: Count | None, 
     if not ambiguous.count and not ambiguous.more:
         session.out.line("no waiting delivery in this scope has an ambiguous outcome")
         return
-    named = ""
+    scope_options = ""
     if gate.kind in (GateKind.DESTINATION, GateKind.TENANT, GateKind.HANDLER):
-        named = " " + gate_options(gate.kind.label, gate.name, session.operations.destination_names())
+        scope_options = " " + gate_options(gate.kind.label, gate.name, session.operations.destination_names())
     session.out.warn(
-        f"{ambiguous} of the waiting deliveries may already have taken effect and {then}; list them with: redrive "
-        f"delivery list --state waiting --ambiguous{named}"
+        f"{ambiguous} of the waiting deliveries may already have taken effect and {consequence}; list them with: redrive "
+        f"delivery list --state waiting --ambiguous{scope_options}"
     )

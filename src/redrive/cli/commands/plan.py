@@ -48,20 +48,20 @@ def create(session: CliSession, options: dict[str, Any], deliveries: Ids = None,
 
     Example: redrive plan create --destination orders --since 3h --reason 'receiver fixed'
     """
-    plans, how = session.backend().plans, pacing(options)
-    chosen = selection(session, options, deliveries)
-    found = plans.preview(chosen, actor=session.actor)
+    plans, replay_pacing = session.backend().plans, pacing(options)
+    selected = selection(session, options, deliveries)
+    preview = plans.preview(selected, actor=session.actor)
     if session.out.is_table:
-        show_survey(session, found, how)
-        show_sample(session, found.sample)
+        show_survey(session, preview, replay_pacing)
+        show_sample(session, preview.sample)
     if reason is None:
         if session.out.is_table:
             session.out.note("preview only; pass --reason to create the plan")
         else:
-            session.out.document(found.as_dict())
+            session.out.document(preview.as_dict())
         return 0
     check_reason(reason)
-    view = plans.create(chosen, reason=reason, actor=session.actor, pacing=how, seen=found)
+    view = plans.create(selected, reason=reason, actor=session.actor, pacing=replay_pacing, seen=preview)
     if not session.out.is_table:
         session.out.document(document(session, view))
         return 0
@@ -77,12 +77,12 @@ def list_(
     limit: Annotated[int, typer.Option("--limit", help="Maximum number of results", min=1, max=1000)] = 50,
 ) -> int | None:
     """List replay plans, newest first."""
-    found = session.backend().plans.list(limit=limit)
+    replays = session.backend().plans.list(limit=limit)
     now = session.now()
     if not session.out.is_table:
-        session.out.records({**view.as_dict(), "state": view.standing(now).value} for view in found)
+        session.out.records({**view.as_dict(), "state": view.standing(now).value} for view in replays)
         return 0
-    if not found:
+    if not replays:
         session.out.note("no replay plans; create one with: redrive plan create")
         return 0
     rows = [
@@ -96,10 +96,10 @@ def list_(
             view.reason,
             when(view.created_at, now),
         )
-        for view in found
+        for view in replays
     ]
-    counts = ("PLANNED", "DELIVERED", "FAILED AGAIN", "SKIPPED")
-    session.out.table(("ID", "STATE", *counts, "BY", "WHY", "CREATED"), rows, right=COUNTS)
+    count_headers = ("PLANNED", "DELIVERED", "FAILED AGAIN", "SKIPPED")
+    session.out.table(("ID", "STATE", *count_headers, "BY", "WHY", "CREATED"), rows, right=COUNTS)
     return 0
 
 
@@ -109,42 +109,45 @@ def show(session: CliSession, redrive: Redrive) -> int | None:
     if not session.out.is_table:
         session.out.document(document(session, view))
         return 0
-    out, now, shown = session.out, session.now(), view.shown
+    output, now, preview = session.out, session.now(), view.shown
     names = session.operations.destination_names()
-    out.line(sentence(view, now), style="bold")
+    output.line(sentence(view, now), style="bold")
     rows = [
         (
-            names.get(g["destination"], g["destination"]) or "-",
-            g["category"],
-            *(f"{g[key]:,}" if g[key] else "·" for key in ("matches", "left_out", "again", "in_doubt")),
+            names.get(group_row["destination"], group_row["destination"]) or "-",
+            group_row["category"],
+            *(f"{group_row[key]:,}" if group_row[key] else "·" for key in ("matches", "left_out", "again", "in_doubt")),
         )
-        for g in shown["groups"]
+        for group_row in preview["groups"]
     ]
     if view.is_resend:
         is_first_copy = view.selection["backfill"] and not view.selection.get("include_received")
-        show_resend(session, shown, view.rate, backfill=is_first_copy)
+        show_resend(session, preview, view.rate, backfill=is_first_copy)
     else:
-        out.table(("DESTINATION", "LAST REASON", *COUNTS), rows, right=COUNTS)
-        show_sample(session, shown["sample"], view.created_at)
-    died = [utc_us(datetime.fromisoformat(shown[name]), name) for name in ("oldest_at", "newest_at") if shown[name]]
-    approved = "not required" if not view.needs_approval else "not yet"
+        output.table(("DESTINATION", "LAST REASON", *COUNTS), rows, right=COUNTS)
+        show_sample(session, preview["sample"], view.created_at)
+    time_range = [
+        utc_us(datetime.fromisoformat(preview[name]), name) for name in ("oldest_at", "newest_at") if preview[name]
+    ]
+    approval_text = "not required" if not view.needs_approval else "not yet"
     if view.approver is not None and view.approved_at is not None:
-        approved = f"{view.approver}, {when(view.approved_at, now)}: {view.approved_why}"
-    out.facts(
+        approval_text = f"{view.approver}, {when(view.approved_at, now)}: {view.approved_why}"
+    output.facts(
         [
             ("requested by", f"{view.author}, {when(view.created_at, now)}: {view.reason}"),
-            ("approved", approved),
+            ("approved", approval_text),
             ("rate", f"{view.rate}, so about {span(round(view.selected * 1e6 / view.rate.per_second))}"),
             ("canary", f"{view.canary:,} sent first; the rest wait for their outcomes" if view.canary else "none"),
             ("auto-halt", f"when more than {view.halt_percent}% failed again"),
             ("retry budget", plural(view.attempts, "attempt")),
-            ("accepted" if view.is_resend else "dead-lettered", " to ".join(map(utc, died))),
-            ("tenants", ", ".join(shown["tenants"])),
+            ("accepted" if view.is_resend else "dead-lettered", " to ".join(map(utc, time_range))),
+            ("tenants", ", ".join(preview["tenants"])),
             (
                 "excluded",
-                "; ".join(f"{n:,} that {WHY.get(why, why)}" for why, n in shown["left_out"].items()) or "none",
+                "; ".join(f"{count:,} that {WHY.get(reason, reason)}" for reason, count in preview["left_out"].items())
+                or "none",
             ),
-            ("evidence", "; ".join(one["text"] for one in shown["evidence"]) or "none recorded"),
+            ("evidence", "; ".join(evidence["text"] for evidence in preview["evidence"]) or "none recorded"),
             ("expires", when(view.expires_at, now)),
             ("digest", view.digest),
         ]
@@ -159,9 +162,9 @@ def items(
     limit: Annotated[int, typer.Option("--limit", help="Maximum number of results", min=1, max=1000)] = 50,
 ) -> int | None:
     """List the result of each delivery in a replay, oldest first."""
-    found, following = session.backend().plans.items(redrive, actor=session.actor, after=after, limit=limit)
+    replay_items, next_cursor = session.backend().plans.items(redrive, actor=session.actor, after=after, limit=limit)
     if not session.out.is_table:
-        session.out.records((item.as_dict() for item in found), {"next": following})
+        session.out.records((item.as_dict() for item in replay_items), {"next": next_cursor})
         return 0
     now = session.now()
     session.out.table(
@@ -174,27 +177,27 @@ def items(
                 item.why or "-",
                 "-" if item.at is None else when(item.at, now),
             )
-            for item in found
+            for item in replay_items
         ],
     )
-    if following is not None:
-        session.out.note(f"for more results, pass --after {following}")
+    if next_cursor is not None:
+        session.out.note(f"for more results, pass --after {next_cursor}")
     return 0
 
 
 def diff(session: CliSession, redrive: Redrive) -> int | None:
     """Show what has changed since a plan was created. Reads every dead letter in the plan."""
-    found = session.backend().plans.diff(redrive, actor=session.actor)
+    changes = session.backend().plans.diff(redrive, actor=session.actor)
     if not session.out.is_table:
-        session.out.document(found.as_dict())
+        session.out.document(changes.as_dict())
         return 0
-    for why, count in found.gone.items():
-        session.out.line(f"{count:,} would be skipped: {why.replace('_', ' ')}")
-    for why, count in found.left_out.items():
-        session.out.line(f"a new plan would leave out {count:,} that {WHY.get(why, why)}")
-    if found.new:
-        session.out.line(f"{found.new:,} more now match the filters but are not in the plan")
-    if not found.gone and not found.new and not found.left_out:
+    for reason, count in changes.gone.items():
+        session.out.line(f"{count:,} would be skipped: {reason.replace('_', ' ')}")
+    for reason, count in changes.left_out.items():
+        session.out.line(f"a new plan would leave out {count:,} that {WHY.get(reason, reason)}")
+    if changes.new:
+        session.out.line(f"{changes.new:,} more now match the filters but are not in the plan")
+    if not changes.gone and not changes.new and not changes.left_out:
         session.out.line("nothing has changed")
     return 0
 
@@ -238,17 +241,19 @@ def rules(
     plans = session.backend().plans
     if approve_over is not None:
         check_reason(reason or "")
-        most = RecoveryRules.parse({"approve_over": int(approve_over) if approve_over.isdecimal() else approve_over})
-        plans.set_approval_threshold(most.approve_over, reason=reason or "", actor=session.actor)
-    over = plans.rules().approve_over
+        new_rules = RecoveryRules.parse(
+            {"approve_over": int(approve_over) if approve_over.isdecimal() else approve_over}
+        )
+        plans.set_approval_threshold(new_rules.approve_over, reason=reason or "", actor=session.actor)
+    approval_limit = plans.rules().approve_over
     if not session.out.is_table:
-        session.out.document({"approve_over": over})
-    elif over is None:
+        session.out.document({"approve_over": approval_limit})
+    elif approval_limit is None:
         session.out.line("plans never require approval")
     else:
-        session.out.line(f"a second person must approve plans of more than {plural(over, 'delivery')}")
+        session.out.line(f"a second person must approve plans of more than {plural(approval_limit, 'delivery')}")
     if session.out.is_table and session.far is None and not session.app().ledger.read_sync(is_stored):
-        threshold = "never" if over is None else over
+        threshold = "never" if approval_limit is None else approval_limit
         session.out.note("this threshold is not stored in the ledger, so it applies only with this configuration")
         session.out.note(f"to enforce it everywhere: redrive plan rules --approve-over {threshold} --reason policy")
     return 0

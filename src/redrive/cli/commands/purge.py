@@ -48,12 +48,12 @@ def purge(session: CliSession, dry_run: DryRun = False, limit: Limit = None, rea
         )
     if not dry_run:
         session.refuse_other_tenants("purge", lambda: session.app().ledger.read_sync(gate_names.tenants))
-    done = session.app().operations.purge(rules, actor=session.actor, limit=limit, dry_run=dry_run, reason=reason)
+    result = session.app().operations.purge(rules, actor=session.actor, limit=limit, dry_run=dry_run, reason=reason)
     if not session.out.is_table:
-        session.out.document({**done.as_dict(), "rules": rules.as_dict()})
+        session.out.document({**result.as_dict(), "rules": rules.as_dict()})
         return 0
-    session.out.line(f"{'would delete' if dry_run else 'deleted'} {_summary(done)}")
-    if done.more:
+    session.out.line(f"{'would delete' if dry_run else 'deleted'} {_summary(result)}")
+    if result.more:
         session.out.note("stopped at the limit; more remain to be deleted")
     return 0
 
@@ -65,10 +65,12 @@ def _report_no_retention(session: CliSession) -> None:
         session.out.document({**PurgeCounts(dry_run=True).as_dict(), "rules": None})
 
 
-def _summary(done: PurgeCounts) -> str:
-    each = [f"{getattr(done, end.label):,} {end.label}" for end in ENDED if getattr(done, end.label)]
-    text = plural(done.deliveries, "delivery") + (f" ({', '.join(each)})" if each else "")
-    if done.events:
-        text += f", the payload of {plural(done.events, 'event')}"
-    forgotten = done.identities_forgotten + done.events_forgotten
-    return text + (f", and {plural(forgotten, 'tombstone')}" if forgotten else "")
+def _summary(result: PurgeCounts) -> str:
+    state_counts = [
+        f"{getattr(result, state.label):,} {state.label}" for state in ENDED if getattr(result, state.label)
+    ]
+    text = plural(result.deliveries, "delivery") + (f" ({', '.join(state_counts)})" if state_counts else "")
+    if result.events:
+        text += f", the payload of {plural(result.events, 'event')}"
+    tombstones = result.identities_forgotten + result.events_forgotten
+    return text + (f", and {plural(tombstones, 'tombstone')}" if tombstones else "")

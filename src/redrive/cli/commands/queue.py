@@ -36,30 +36,30 @@ def setup(session: CliSession, name: Name, show_definitions: Definitions = False
     """
     if show_definitions and iam:
         raise InvalidInput("--definitions and --iam cannot be used together", param="iam")
-    queue, out = _find(session, name), session.out
+    queue, output = _find_queue(session, name), session.out
     if show_definitions or iam:
         document = iam_policy(queue) if iam else definitions(queue)
-        if not out.is_table:
-            out.document(document)
+        if not output.is_table:
+            output.document(document)
         elif "commands" not in document:
-            out.raw(json.dumps(document, indent=2))
+            output.raw(json.dumps(document, indent=2))
         elif document["commands"]:
-            out.raw("\n".join(document["commands"]))
+            output.raw("\n".join(document["commands"]))
         else:
-            out.note(f"queue {name} needs no setup")
+            output.note(f"queue {name} needs no setup")
         return 0
-    created = asyncio.run(_create(queue))
-    if not out.is_table:
-        out.document({"queue": name, "created": created})
+    created = asyncio.run(_create_on_broker(queue))
+    if not output.is_table:
+        output.document({"queue": name, "created": created})
         return 0
     for part in created:
-        out.line(f"created {part}")
+        output.line(f"created {part}")
     if not created:
-        out.line(f"queue {name} has no missing parts; nothing was changed")
+        output.line(f"queue {name} has no missing parts; nothing was changed")
     return 0
 
 
-def _find(session: CliSession, name: str) -> QueueSettings:
+def _find_queue(session: CliSession, name: str) -> QueueSettings:
     """Find a queue in the configuration file, or else in the application."""
     queues = session.settings.queues or {}
     if name not in queues:
@@ -70,7 +70,7 @@ def _find(session: CliSession, name: str) -> QueueSettings:
     return queues[name]
 
 
-async def _create(queue: QueueSettings) -> list[str]:
+async def _create_on_broker(queue: QueueSettings) -> list[str]:
     broker = open_broker(queue)
     try:
         return await broker.setup()

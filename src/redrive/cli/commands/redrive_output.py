@@ -58,7 +58,7 @@ WHY: Final[Mapping[str, str]] = {
     ),
     ExclusionReason.PAYLOAD_DELETED: "have a payload that ledger retention has deleted",
 }
-_SKIPPED: Final[Mapping[str, str]] = {
+_SKIP_REASONS: Final[Mapping[str, str]] = {
     "took_effect": "confirmed as applied since planning",
     "brought_back": "replayed separately since planning",
     "elsewhere": "in another replay that is halted or started first",
@@ -80,8 +80,10 @@ COUNTS: Final = ("MATCH", "LEFT OUT", "GO AGAIN", "IN DOUBT")
 _PANEL: Final = "Replay options"
 
 
-def _replay_option(annotation: Any, flag: str, text: str, *aliases: str, panel: str = _PANEL, **more: Any) -> Any:
-    return Annotated[annotation, typer.Option(flag, *aliases, help=text, rich_help_panel=panel, **more)]
+def _replay_option(
+    annotation: Any, flag: str, text: str, *aliases: str, panel: str = _PANEL, **option_kwargs: Any
+) -> Any:
+    return Annotated[annotation, typer.Option(flag, *aliases, help=text, rich_help_panel=panel, **option_kwargs)]
 
 
 PACING: Final[Mapping[str, Any]] = {
@@ -136,14 +138,14 @@ def selection(
     """
     from redrive.recovery.preview import Selection
 
-    chosen = {name: options[name] for name in SELECTION}
-    if bool(deliveries) is any(value not in (None, []) for value in chosen.values()):
+    filter_values = {name: options[name] for name in SELECTION}
+    if bool(deliveries) is any(value not in (None, []) for value in filter_values.values()):
         raise InvalidInput(
             f"select the dead letters to {what} with either delivery IDs or filters, but not both",
             hint=f"for example: redrive {example}",
         )
     return Selection(
-        dead_filter(session, {**chosen, "state": None}),
+        dead_filter(session, {**filter_values, "state": None}),
         read_ids(deliveries),
         options["doubts_settled"],
         MAX_GENERATIONS if options["generations"] is None else options["generations"],
@@ -154,10 +156,10 @@ def pacing(options: Mapping[str, Any]) -> Pacing:
     """Build a replay's rate, canary size, halt threshold and attempt limit from the options."""
     from redrive.recovery.plans import Pacing
 
-    given = {name: options[name] for name in ("canary", "halt_percent", "attempts") if options[name] is not None}
+    overrides = {name: options[name] for name in ("canary", "halt_percent", "attempts") if options[name] is not None}
     if options["rate"] is not None:
-        given["rate"] = Rate.parse(options["rate"])
-    return Pacing(**given)
+        overrides["rate"] = Rate.parse(options["rate"])
+    return Pacing(**overrides)
 
 
 def attended() -> bool:
@@ -170,7 +172,7 @@ def attended() -> bool:
 
 def show_survey(session: CliSession, found: PlanPreview, how: Pacing) -> None:
     """Print a replay preview: the included deliveries, and the reasons for leaving others out."""
-    out, now = session.out, session.now()
+    output, now = session.out, session.now()
     names = session.operations.destination_names()
     if found.groups:
         rows = [
@@ -182,43 +184,43 @@ def show_survey(session: CliSession, found: PlanPreview, how: Pacing) -> None:
             )
             for group in found.groups
         ]
-        out.table(("DESTINATION", "LAST REASON", *COUNTS), rows, right=COUNTS)
-        out.line(tenants_text(found.tenants))
+        output.table(("DESTINATION", "LAST REASON", *COUNTS), rows, right=COUNTS)
+        output.line(tenants_text(found.tenants))
     if found.selected and found.oldest_at is not None:
-        takes = span(round(found.selected * 1e6 / how.rate.per_second))
-        out.line(
+        duration = span(round(found.selected * 1e6 / how.rate.per_second))
+        output.line(
             f"{plural(found.selected, 'delivery')} would be replayed, the oldest dead-lettered at "
-            f"{utc(found.oldest_at)} ({ago(found.oldest_at, now)}); at {how.rate} that takes {takes}",
+            f"{utc(found.oldest_at)} ({ago(found.oldest_at, now)}); at {how.rate} that takes {duration}",
             style="bold",
         )
     else:
-        out.line("nothing would be replayed", style="bold")
-    safe = sum(group.in_doubt for group in found.groups if group.recognised)
+        output.line("nothing would be replayed", style="bold")
+    safe_count = sum(group.in_doubt for group in found.groups if group.recognised)
     if DeadLetterCause.IMPORTED in found.causes:
-        out.note(f"in doubt: {found.in_doubt - safe:,} may have taken effect, so they may be processed twice")
-    elif unsafe := found.in_doubt - max(safe, found.ambiguities.get(Ambiguity.ERROR_RESPONSE, 0)):
-        out.note(
-            f"unknown outcome: {unsafe:,} may have taken effect; receivers that do not deduplicate by "
+        output.note(f"in doubt: {found.in_doubt - safe_count:,} may have taken effect, so they may be processed twice")
+    elif unsafe_count := found.in_doubt - max(safe_count, found.ambiguities.get(Ambiguity.ERROR_RESPONSE, 0)):
+        output.note(
+            f"unknown outcome: {unsafe_count:,} may have taken effect; receivers that do not deduplicate by "
             "webhook-id may process these twice"
         )
     for kind in Ambiguity:
         if count := found.ambiguities.get(kind):
-            out.note(f"{kind.replace('_', ' ')}: {count:,}; {AMBIGUITY_TEXT[kind]}")
-    if safe:
-        out.note(f"safe: {safe:,} may have taken effect, but their receivers have detected duplicates before")
-    for why, count in found.left_out.items():
-        out.note(f"excluded: {count:,} that {WHY.get(why, why)}")
-        if why == ExclusionReason.APPLIED and found.applied:
-            these = "them" if count == len(found.applied) else f"the first {len(found.applied)} of them"
-            named = " ".join(found.applied)
-            out.note(f"close {these}: redrive dead discard {named} --resolved applied --reason ...")
+            output.note(f"{kind.replace('_', ' ')}: {count:,}; {AMBIGUITY_TEXT[kind]}")
+    if safe_count:
+        output.note(f"safe: {safe_count:,} may have taken effect, but their receivers have detected duplicates before")
+    for reason, count in found.left_out.items():
+        output.note(f"excluded: {count:,} that {WHY.get(reason, reason)}")
+        if reason == ExclusionReason.APPLIED and found.applied:
+            subject = "them" if count == len(found.applied) else f"the first {len(found.applied)} of them"
+            delivery_ids = " ".join(found.applied)
+            output.note(f"close {subject}: redrive dead discard {delivery_ids} --resolved applied --reason ...")
     for evidence in found.evidence:
-        out.note(f"since they were dead-lettered: {evidence.text}")
+        output.note(f"since they were dead-lettered: {evidence.text}")
 
 
 def show_resend(session: CliSession, preview: Mapping[str, Any], rate: Rate, *, backfill: bool) -> None:
     """Print the preview of a resend, given in its stored form."""
-    out, names, count = session.out, session.operations.destination_names(), preview["selected"]
+    output, names, count = session.out, session.operations.destination_names(), preview["selected"]
     rows = [
         (
             names.get(group["destination"], group["destination"]),
@@ -227,18 +229,21 @@ def show_resend(session: CliSession, preview: Mapping[str, Any], rate: Rate, *, 
         )
         for group in preview["groups"]
     ]
-    counts = ("MATCHING", "EXCLUDED", "TO SEND")
+    count_headers = ("MATCHING", "EXCLUDED", "TO SEND")
     if rows:
-        out.table(("DESTINATION", "EVENT TYPE", *counts), rows, right=counts)
-        out.line(tenants_text(preview["tenants"]))
-    takes = span(round(count * 1e6 / rate.per_second))
-    out.line(
-        f"{plural(count, 'event')} to send; at {rate} that takes {takes}" if count else "nothing to send", style="bold"
+        output.table(("DESTINATION", "EVENT TYPE", *count_headers), rows, right=count_headers)
+        output.line(tenants_text(preview["tenants"]))
+    duration = span(round(count * 1e6 / rate.per_second))
+    output.line(
+        f"{plural(count, 'event')} to send; at {rate} that takes {duration}" if count else "nothing to send",
+        style="bold",
     )
     if count and not backfill:
-        out.warn("these events were already delivered; each gets a new webhook-id, so receivers will process it again")
-    for why, excluded in preview["left_out"].items():
-        out.note(f"excluded: {excluded:,} that {WHY.get(why, why)}")
+        output.warn(
+            "these events were already delivered; each gets a new webhook-id, so receivers will process it again"
+        )
+    for reason, excluded in preview["left_out"].items():
+        output.note(f"excluded: {excluded:,} that {WHY.get(reason, reason)}")
 
 
 def show_sample(session: CliSession, deliveries: Sequence[str], planned_at: int | None = None) -> None:
@@ -247,17 +252,21 @@ def show_sample(session: CliSession, deliveries: Sequence[str], planned_at: int 
 
     now, names = session.now(), session.operations.destination_names()
     until = None if planned_at is None else planned_at + 1
-    letters = session.operations.dead_letters(DeadLetterFilter(deliveries=deliveries, state=None, until=until)).items
-    latest = {letter.delivery: letter for letter in reversed(letters)}  # Keep the newest generation of each.
+    dead_letters = session.operations.dead_letters(
+        DeadLetterFilter(deliveries=deliveries, state=None, until=until)
+    ).items
+    latest = {
+        dead_letter.delivery: dead_letter for dead_letter in reversed(dead_letters)
+    }  # Keep the newest generation of each.
     rows = [
         (
-            letter.delivery,
-            names.get(letter.destination, letter.destination) or letter.handler,
-            letter.category,
-            when(letter.died_at, now),
-            _VERDICTS.get(letter.ambiguity or "", _VERDICTS[letter.effect]),
+            dead_letter.delivery,
+            names.get(dead_letter.destination, dead_letter.destination) or dead_letter.handler,
+            dead_letter.category,
+            when(dead_letter.died_at, now),
+            _VERDICTS.get(dead_letter.ambiguity or "", _VERDICTS[dead_letter.effect]),
         )
-        for letter in sorted(latest.values(), key=lambda letter: -letter.number)
+        for dead_letter in sorted(latest.values(), key=lambda dead_letter: -dead_letter.number)
     ]
     if rows:
         session.out.table(("FOR EXAMPLE", "TO", "LAST REASON", "DIED", "VERDICT"), rows)
@@ -266,32 +275,34 @@ def show_sample(session: CliSession, deliveries: Sequence[str], planned_at: int 
 def sentence(view: RedriveView, now: int) -> str:
     """Summarize a replay's state in one line."""
     progress, state = view.progress, view.standing(now)
-    what = f"{view.id}: {plural(view.selected, 'delivery')}"
+    subject = f"{view.id}: {plural(view.selected, 'delivery')}"
     if view.awaits_approval and state is ReplayState.PLANNED:
-        return f"{what}, awaiting a second person's approval until {utc(view.expires_at)}"
+        return f"{subject}, awaiting a second person's approval until {utc(view.expires_at)}"
     if state is ReplayState.PLANNED:
-        return f"{what}, ready to start until {utc(view.expires_at)}"
+        return f"{subject}, ready to start until {utc(view.expires_at)}"
     if state is ReplayState.HALTED:
-        return f"{what}, halted by {view.decided_by}: {view.decided_why}; {progress.to_go:,} not sent"
+        return f"{subject}, halted by {view.decided_by}: {view.decided_why}; {progress.to_go:,} not sent"
     if state is ReplayState.RELEASING:
-        return f"{what}, replaying at {view.pace}: {progress.released + progress.skipped:,} so far"
+        return f"{subject}, replaying at {view.pace}: {progress.released + progress.skipped:,} so far"
     if state is ReplayState.DONE:
-        return f"{what}, done: {progress.delivered:,} were delivered"
-    return f"{what}, {state}: {progress.to_go:,} not sent" + ("" if view.is_resend else " and still dead-lettered")
+        return f"{subject}, done: {progress.delivered:,} were delivered"
+    return f"{subject}, {state}: {progress.to_go:,} not sent" + ("" if view.is_resend else " and still dead-lettered")
 
 
-def _status(session: CliSession, view: RedriveView) -> str:
+def _status_text(session: CliSession, view: RedriveView) -> str:
     """Summarize a replay like :func:`sentence`, but name any obstacles instead of a rate that it cannot reach."""
     obstacles = session.backend().releases.obstacles(view.id)
     if not obstacles:
         return sentence(view, session.now())
-    return f"{view.id}: {plural(view.selected, 'delivery')}, delayed: {'; '.join(one.text for one in obstacles)}"
+    return (
+        f"{view.id}: {plural(view.selected, 'delivery')}, delayed: {'; '.join(obstacle.text for obstacle in obstacles)}"
+    )
 
 
 def acknowledge(session: CliSession, view: RedriveView, text: str | None = None) -> None:
     """Report a change to a replay with ``text``, by default its status, or as a document in the JSON modes."""
     if session.out.is_table:
-        session.out.tell(text or _status(session, view))
+        session.out.tell(text or _status_text(session, view))
     else:
         session.out.document(document(session, view))
 
@@ -307,46 +318,46 @@ def totals(view: RedriveView) -> str:
 
 def show_report(session: CliSession, view: RedriveView) -> None:
     """Print a replay's progress and the reasons for failed and skipped deliveries."""
-    out, now = session.out, session.now()
-    out.line(totals(view), style="bold")
+    output, now = session.out, session.now()
+    output.line(totals(view), style="bold")
     rows = [
         (
             f"{reason.count:,}",
             "failed again" if reason.state == "failed" else "skipped",
-            _why(reason.why),
+            _reason_text(reason.why),
             when(reason.latest_at, now),
         )
         for reason in session.backend().releases.reasons(view.id)
     ]
     if rows:
-        out.table(("COUNT", "WHAT", "WHY", "LATEST"), rows, right=("COUNT",))
-    out.note(_status(session, view))
+        output.table(("COUNT", "WHAT", "WHY", "LATEST"), rows, right=("COUNT",))
+    output.note(_status_text(session, view))
     if view.has_imports:
-        out.note("for imported messages, delivered means published, not seen again in the dead-letter queue")
+        output.note("for imported messages, delivered means published, not seen again in the dead-letter queue")
         if view.progress.under_way:
-            out.note("published messages stay under way until their watch period ends; a worker must be running")
+            output.note("published messages stay under way until their watch period ends; a worker must be running")
     if view.failed:
-        out.note("deliveries that failed again are new dead letters and will not be retried; see: redrive dead list")
+        output.note("deliveries that failed again are new dead letters and will not be retried; see: redrive dead list")
     if view.may_resume(now):
-        out.note(f"to continue after fixing the cause: redrive release resume {view.id} --reason ...")
+        output.note(f"to continue after fixing the cause: redrive release resume {view.id} --reason ...")
     elif view.state is ReplayState.HALTED:
-        out.note(
+        output.note(
             "its approval has expired; create a new plan for the rest, and end this one: redrive release end "
             f"{view.id} --reason ..."
         )
 
 
-def _why(why: str) -> str:
-    return _SKIPPED.get(why, why)
+def _reason_text(reason: str) -> str:
+    return _SKIP_REASONS.get(reason, reason)
 
 
 def document(session: CliSession, view: RedriveView) -> dict[str, Any]:
     """Return a replay and its report as a JSON object."""
     reasons = [reason.as_dict() for reason in session.backend().releases.reasons(view.id)]
     progress = view.progress
-    obstacles = [one.as_dict() for one in session.backend().releases.obstacles(view.id)]
-    rest = {"under_way": progress.under_way, "to_go": progress.to_go, "obstacles": obstacles}
-    return {**view.as_dict(), "state": view.standing(session.now()).value, **rest, "reasons": reasons}
+    obstacles = [obstacle.as_dict() for obstacle in session.backend().releases.obstacles(view.id)]
+    progress_fields = {"under_way": progress.under_way, "to_go": progress.to_go, "obstacles": obstacles}
+    return {**view.as_dict(), "state": view.standing(session.now()).value, **progress_fields, "reasons": reasons}
 
 
 def status_of(view: RedriveView) -> int:

@@ -48,18 +48,18 @@ def rehearse(session: CliSession, destination: Destination = None, junit: Junit 
 
     Example: redrive rehearse --junit rehearsal.xml
     """
-    out = session.out
+    output = session.out
     if destination is None and "tenant" in session.flags:
         raise InvalidInput("--tenant requires --destination", param="tenant", hint="the rehearsal has its own tenants")
-    _write(junit, "")  # fails early, and leaves no stale report if this run is interrupted
+    _write_junit(junit, "")  # fails early, and leaves no stale report if this run is interrupted
     report = _rehearse(session) if destination is None else _send_twice(session, destination, yes=yes)
     session.status = 0 if report.ok else 1
-    _write(junit, report.as_junit())
-    if out.is_table:
+    _write_junit(junit, report.as_junit())
+    if output.is_table:
         counts = ", ".join(f"{report.count(status)} {status}" for status in RehearsalStatus if report.count(status))
-        out.line(f"{counts} in {report.duration_us / 1e6:.1f} s", style="green" if report.ok else "bold red")
+        output.line(f"{counts} in {report.duration_us / 1e6:.1f} s", style="green" if report.ok else "bold red")
     else:
-        out.document(report.as_dict())
+        output.document(report.as_dict())
     return session.status
 
 
@@ -69,7 +69,7 @@ def _rehearse(session: CliSession) -> RehearsalReport:
     app = session.app(handlers=True)  # the application may set the mechanism and the approval rules
     session.status = 1  # a run that a closed pipe cuts short has not passed
     session.out.note(f"rehearsing on {app.ledger.where} ({app.environment})")
-    return checklist.rehearse(app, session.actor, partial(_show, session.out), session.out.note)
+    return checklist.rehearse(app, session.actor, partial(_print_result, session.out), session.out.note)
 
 
 def _send_twice(session: CliSession, name: str, *, yes: bool) -> RehearsalReport:
@@ -81,22 +81,22 @@ def _send_twice(session: CliSession, name: str, *, yes: bool) -> RehearsalReport
     origin = parse_url(destination.settings.url).origin
     session.out.confirm(f"Send one redrive.test event twice to {destination.name} at {origin}?", yes=yes)
     session.status = 1
-    return send_twice(app, destination, session.actor, partial(_show, session.out))
+    return send_twice(app, destination, session.actor, partial(_print_result, session.out))
 
 
-def _show(out: Output, result: RehearsalResult) -> None:
-    if not out.is_table:
+def _print_result(output: Output, result: RehearsalResult) -> None:
+    if not output.is_table:
         return
     mark, style = _MARKS[result.status]
-    out.line(Text.assemble((mark, style), f"  {result.name}: {result.title}"))
+    output.line(Text.assemble((mark, style), f"  {result.name}: {result.title}"))
     for line in result.evidence:
-        out.line(f"      {line}", style="dim")
+        output.line(f"      {line}", style="dim")
     if result.problem is not None:
-        out.line(f"      {result.problem}", style=style)
+        output.line(f"      {result.problem}", style=style)
     sys.stdout.flush()
 
 
-def _write(path: Path | None, text: str) -> None:
+def _write_junit(path: Path | None, text: str) -> None:
     if path is None:
         return
     try:

@@ -76,20 +76,20 @@ def watched(session: CliSession, redrive: str, wait_s: float, *, halt: bool = Fa
     Returns the replay and whether Ctrl-C was pressed.
     """
     releases = session.backend().releases
-    warned, check_at = set[str](), 0.0
+    warned_obstacles, check_at = set[str](), 0.0
 
-    def seen(view: RedriveView) -> None:
-        nonlocal warned, check_at
+    def on_progress(view: RedriveView) -> None:
+        nonlocal warned_obstacles, check_at
         if session.out.is_table and time.monotonic() >= check_at:
-            current = {one.text for one in releases.obstacles(view.id)}
-            for text in sorted(current - warned):
+            current_obstacles = {obstacle.text for obstacle in releases.obstacles(view.id)}
+            for text in sorted(current_obstacles - warned_obstacles):
                 session.out.warn(text)
-            warned, check_at = current, time.monotonic() + _CHECK_S
+            warned_obstacles, check_at = current_obstacles, time.monotonic() + _CHECK_S
         progress(view.released + view.skipped, view.selected)
 
     with _interruptible() as stop:
         with session.out.progress("replaying") as progress:
-            view = releases.watch(redrive, stop=stop, wait_s=wait_s, seen=seen)
+            view = releases.watch(redrive, stop=stop, wait_s=wait_s, seen=on_progress)
         if stop.is_set() and halt and view.state == "releasing":
             view = releases.halt(redrive, reason="interrupted at the command line", actor=session.actor)
     if session.out.is_table:
@@ -125,11 +125,13 @@ def halt(
                 f"{view.progress.under_way:,} had already started and will keep retrying; redrive pause stops them too"
             )
         return 0
-    halted = releases.halt_all(reason=reason, actor=session.actor)
+    halted_ids = releases.halt_all(reason=reason, actor=session.actor)
     if not session.out.is_table:
-        session.out.document({"halted": halted})
+        session.out.document({"halted": halted_ids})
         return 0
-    session.out.tell(f"halted {plural(len(halted), 'replay')}" + (f": {', '.join(halted)}" if halted else ""))
+    session.out.tell(
+        f"halted {plural(len(halted_ids), 'replay')}" + (f": {', '.join(halted_ids)}" if halted_ids else "")
+    )
     return 0
 
 
@@ -143,9 +145,9 @@ def resume(
 ) -> int | None:
     """Resume a halted replay."""
     check_reason(reason)
-    pace = None if rate is None else Rate.parse(rate)
+    new_rate = None if rate is None else Rate.parse(rate)
     view = session.backend().releases.resume(
-        redrive, reason=reason, actor=session.actor, rate=pace, attended=attended()
+        redrive, reason=reason, actor=session.actor, rate=new_rate, attended=attended()
     )
     acknowledge(session, view)
     return 0
@@ -190,11 +192,11 @@ def report(session: CliSession, redrive: Redrive) -> int | None:
 def _interruptible() -> Iterator[threading.Event]:
     """Yield an event that Ctrl-C sets, so that the command stops between transactions and prints its report."""
     stop = threading.Event()
-    before = signal.signal(signal.SIGINT, lambda *_: stop.set())
+    previous_handler = signal.signal(signal.SIGINT, lambda *_: stop.set())
     try:
         yield stop
     finally:
-        signal.signal(signal.SIGINT, before)
+        signal.signal(signal.SIGINT, previous_handler)
 
 
 command(group, "start", settings=("actor", "tenant"))(start)

@@ -51,26 +51,32 @@ def replay(
 
     Example: redrive replay --destination orders --since 3h --reason 'receiver fixed'
     """
-    how, waits_s = pacing(options), read_seconds(wait, "wait")
+    replay_pacing, wait_s = pacing(options), read_seconds(wait, "wait")
     plans = session.backend().plans
-    chosen = selection(session, options, deliveries)
-    found = plans.preview(chosen, actor=session.actor)
+    selected = selection(session, options, deliveries)
+    preview = plans.preview(selected, actor=session.actor)
     if session.out.is_table:
-        show_survey(session, found, how)
+        show_survey(session, preview, replay_pacing)
         if not deliveries:
-            _suggest_retry(session, chosen.filter, options)
-    if reason is None or not found.selected:
+            _suggest_retry(session, selected.filter, options)
+    if reason is None or not preview.selected:
         if not session.out.is_table:
-            session.out.document(found.as_dict())
-        elif found.selected:
+            session.out.document(preview.as_dict())
+        elif preview.selected:
             session.out.note("preview only; pass --reason to replay these deliveries")
-        return 5 if reason is not None and found.left_out else 0
+        return 5 if reason is not None and preview.left_out else 0
     check_reason(reason)
-    session.out.confirm(f"replay {plural(found.selected, 'delivery')} at {how.rate}?", yes=yes)
+    session.out.confirm(f"replay {plural(preview.selected, 'delivery')} at {replay_pacing.rate}?", yes=yes)
     view = plans.create(
-        chosen, reason=reason, actor=session.actor, pacing=how, seen=found, start=True, attended=attended()
+        selected,
+        reason=reason,
+        actor=session.actor,
+        pacing=replay_pacing,
+        seen=preview,
+        start=True,
+        attended=attended(),
     )
-    return follow(session, view, waits_s) or (5 if found.left_out else 0)
+    return follow(session, view, wait_s) or (5 if preview.left_out else 0)
 
 
 def _suggest_retry(session: CliSession, filters: DeadLetterFilter, options: dict[str, Any]) -> None:
@@ -78,5 +84,11 @@ def _suggest_retry(session: CliSession, filters: DeadLetterFilter, options: dict
     from redrive.recovery.bulk_selection import still_waiting
 
     if session.operations.search(still_waiting(filters), limit=1).items:
-        same = " ".join(one.option(options[one.field]) for one in PARAMETERS if options[one.field] is not None)
-        session.out.note(f"matching deliveries are still waiting; to skip their backoff, run: redrive retry {same}")
+        filter_args = " ".join(
+            parameter.option(options[parameter.field])
+            for parameter in PARAMETERS
+            if options[parameter.field] is not None
+        )
+        session.out.note(
+            f"matching deliveries are still waiting; to skip their backoff, run: redrive retry {filter_args}"
+        )

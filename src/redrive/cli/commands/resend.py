@@ -72,8 +72,8 @@ def resend(
     """
     from redrive.recovery.resend import Resend
 
-    how, wait_s, now = pacing(options), read_seconds(wait, "wait"), session.now()
-    chosen = Resend(
+    replay_pacing, wait_s, now = pacing(options), read_seconds(wait, "wait"), session.now()
+    selection = Resend(
         deliveries=read_ids(deliveries) or (),
         tenant=options["tenant"],
         destination=options["destination"],
@@ -86,24 +86,24 @@ def resend(
         doubts_settled=doubts_settled,
     )
     plans = session.backend().plans
-    found = plans.preview(chosen, actor=session.actor)
-    expected = (
+    preview = plans.preview(selection, actor=session.actor)
+    expected_exclusions = (
         {ExclusionReason.ALREADY_SENT, ExclusionReason.ALREADY_RECEIVED, ExclusionReason.UNSUBSCRIBED}
         if backfill
         else set()
     )
-    status = 5 if reason is not None and found.left_out.keys() - expected else 0
+    status = 5 if reason is not None and preview.left_out.keys() - expected_exclusions else 0
     if session.out.is_table:
-        show_resend(session, found.as_dict(), how.rate, backfill=backfill)
-        if found.selected and (include_received or doubts_settled):
+        show_resend(session, preview.as_dict(), replay_pacing.rate, backfill=backfill)
+        if preview.selected and (include_received or doubts_settled):
             session.out.warn("the receiver may already have these events; each gets a new webhook-id")
-    if reason is None or not found.selected:
+    if reason is None or not preview.selected:
         if not session.out.is_table:
-            session.out.document(found.as_dict())
-        elif found.selected:
+            session.out.document(preview.as_dict())
+        elif preview.selected:
             session.out.note("preview only; pass --reason to send these events")
         return status
     check_reason(reason)
-    session.out.confirm(f"send {plural(found.selected, 'event')} at {how.rate}?", yes=yes)
-    view = plans.create(chosen, reason=reason, actor=session.actor, pacing=how, seen=found, start=True)
+    session.out.confirm(f"send {plural(preview.selected, 'event')} at {replay_pacing.rate}?", yes=yes)
+    view = plans.create(selection, reason=reason, actor=session.actor, pacing=replay_pacing, seen=preview, start=True)
     return follow(session, view, wait_s) or status

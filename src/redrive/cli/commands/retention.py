@@ -57,26 +57,32 @@ def check(
     Exits with 5 if a policy has an error that prevents sweeps.
     """
     sweeps = session.backend(handlers=True).sweeps
-    found = sweeps.check(policy)
-    failed = {one.policy for one in found if one.stops}
-    counted = () if no_counts else [policy] if policy else sweeps.policy_names()
-    impacts = (sweeps.impact(name) for name in counted if name not in failed)
+    findings = sweeps.check(policy)
+    failed_policies = {finding.policy for finding in findings if finding.stops}
+    counted_policies = () if no_counts else [policy] if policy else sweeps.policy_names()
+    impacts = (sweeps.impact(name) for name in counted_policies if name not in failed_policies)
     if session.out.is_table:
-        if not found:
+        if not findings:
             session.out.line("no problems found" if sweeps.policy_names() else NO_POLICY)
         elif session.out.is_piped:
-            rows = [[one.policy, "stops it" if one.stops else "note", one.what, one.hint or ""] for one in found]
+            rows = [
+                [finding.policy, "stops it" if finding.stops else "note", finding.what, finding.hint or ""]
+                for finding in findings
+            ]
             session.out.table(["POLICY", "", "WHAT", "HINT"], rows)
         else:
-            for one in found:
-                session.out.line(f"{one.policy}: {'error' if one.stops else 'note'}: {one.what}")
-                if one.hint:
-                    session.out.line(f"  {one.hint}")
+            for finding in findings:
+                session.out.line(f"{finding.policy}: {'error' if finding.stops else 'note'}: {finding.what}")
+                if finding.hint:
+                    session.out.line(f"  {finding.hint}")
         for impact in impacts:
             print_impact(session.out, impact)
     else:
-        session.out.records((one.as_dict() for one in found), {"impacts": [one.as_dict() for one in impacts]})
-    return IN_THE_WAY if failed else 0
+        session.out.records(
+            (finding.as_dict() for finding in findings),
+            {"impacts": [policy_impact.as_dict() for policy_impact in impacts]},
+        )
+    return IN_THE_WAY if failed_policies else 0
 
 
 def install(
@@ -99,11 +105,11 @@ def install(
     sweeps = session.app(handlers=True).sweeps
     if sql:
         return _print_sql(session, sweeps.install_sql(database=database, forget=forget or ()))
-    ready = sweeps.install(database=database, forget=forget or (), allow_published=allow_published)
+    policy_names = sweeps.install(database=database, forget=forget or (), allow_published=allow_published)
     if not session.out.is_table:
-        session.out.document({"policies": list(ready)})
-    elif ready:
-        session.out.line(f"installed for {plural(len(ready), 'policy')}: {', '.join(ready)}")
+        session.out.document({"policies": list(policy_names)})
+    elif policy_names:
+        session.out.line(f"installed for {plural(len(policy_names), 'policy')}: {', '.join(policy_names)}")
     else:
         session.out.line(NO_POLICY)
     return 0

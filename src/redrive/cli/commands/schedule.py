@@ -31,20 +31,21 @@ def _schedules(session: CliSession) -> SchedulesProtocol:
 
 def list_(session: CliSession, fail: Fail = False) -> int | None:
     """List schedules with their next due time and last result."""
-    found = _schedules(session).list()
+    schedules = _schedules(session).list()
     now = session.now()
-    status = 5 if fail and any(view.trouble(now) for view in found) else 0
+    status = 5 if fail and any(view.trouble(now) for view in schedules) else 0
     if not session.out.is_table:
-        session.out.records({**view.as_dict(), "trouble": view.trouble(now)} for view in found)
+        session.out.records({**view.as_dict(), "trouble": view.trouble(now)} for view in schedules)
         return status
-    if not found:
+    if not schedules:
         session.out.note('no schedules; define one with @app.schedule("report", cron="0 2 * * *")')
         return status
     rows: list[list[Cell]] = [
-        [view.name, view.timing, when(view.next_at, now), _last(session, view), _state(view, now)] for view in found
+        [view.name, view.timing, when(view.next_at, now), _last_run_cell(session, view), _state_text(view, now)]
+        for view in schedules
     ]
     session.out.table(["SCHEDULE", "DUE", "NEXT", "LAST RUN", "STATE"], rows)
-    if any(not view.live and view.next_at < now and view.trouble(now) for view in found):
+    if any(not view.live and view.next_at < now and view.trouble(now) for view in schedules):
         session.out.note("if a late schedule was deleted on purpose, run: redrive schedule remove NAME --reason TEXT")
     return status
 
@@ -52,15 +53,15 @@ def list_(session: CliSession, fail: Fail = False) -> int | None:
 def next_(session: CliSession, name: Name, limit: Limit = 10) -> int | None:
     """Show a schedule's upcoming run times, in UTC and in its own time zone."""
     schedules = _schedules(session)
-    timing, due = schedules.timing(name), schedules.next(name, limit)
+    timing, due_times = schedules.timing(name), schedules.next(name, limit)
     zone = timing.zone if isinstance(timing, Cron) else None
-    shown = [(utc(at), timing.local(at).isoformat() if isinstance(timing, Cron) else "") for at in due]
+    rows = [(utc(at), timing.local(at).isoformat() if isinstance(timing, Cron) else "") for at in due_times]
     if not session.out.is_table:
-        session.out.records({"due_at": at.replace(" ", "T"), "local": local or None} for at, local in shown)
+        session.out.records({"due_at": at.replace(" ", "T"), "local": local or None} for at, local in rows)
     elif zone is None or str(zone) == "UTC":
-        session.out.table(["DUE"], [[at] for at, _ in shown])
+        session.out.table(["DUE"], [[at] for at, _ in rows])
     else:
-        session.out.table(["DUE", str(zone)], shown)
+        session.out.table(["DUE", str(zone)], rows)
     return 0
 
 
@@ -82,14 +83,16 @@ def run(
 
     Example: redrive schedule run report --at 2026-08-21T02:00Z
     """
-    moment = None if at is None else read_instant(at, "at")
-    made = _schedules(session).run(name, moment, reason=reason, actor=session.actor)
+    due_time = None if at is None else read_instant(at, "at")
+    occurrence = _schedules(session).run(name, due_time, reason=reason, actor=session.actor)
     if not session.out.is_table:
-        session.out.document(made.as_dict())
-    elif made.delivery is None:
-        session.out.line(f"{name} will run for {utc(made.due_at)}")
+        session.out.document(occurrence.as_dict())
+    elif occurrence.delivery is None:
+        session.out.line(f"{name} will run for {utc(occurrence.due_at)}")
     else:
-        session.out.line(f"{name} has run for {utc(made.due_at)}: {made.delivery} ({made.disposition or 'purged'})")
+        session.out.line(
+            f"{name} has run for {utc(occurrence.due_at)}: {occurrence.delivery} ({occurrence.disposition or 'purged'})"
+        )
     return 0
 
 
@@ -109,11 +112,11 @@ def backfill(
     Example: redrive schedule backfill report --from 2026-08-01T00:00Z --to 2026-08-08T00:00Z
     """
     begin, end = read_instant(since, "from"), read_instant(until, "to")
-    asked = _schedules(session).backfill(name, begin, end, reason=reason, actor=session.actor)
+    run_count = _schedules(session).backfill(name, begin, end, reason=reason, actor=session.actor)
     if session.out.is_table:
-        session.out.line(f"{plural(asked, 'run')} of {name} requested")
+        session.out.line(f"{plural(run_count, 'run')} of {name} requested")
     else:
-        session.out.document({"schedule": name, "requested": asked})
+        session.out.document({"schedule": name, "requested": run_count})
     return 0
 
 
@@ -153,13 +156,13 @@ def history(
     limit: Limit = 20,
 ) -> int | None:
     """Show a schedule's past due times, newest first, with each run's result or the reason for skipping it."""
-    found = _schedules(session).history(name, decision=decision, limit=limit)
+    occurrences = _schedules(session).history(name, decision=decision, limit=limit)
     if not session.out.is_table:
-        session.out.records(view.as_dict() for view in found)
+        session.out.records(view.as_dict() for view in occurrences)
         return 0
     rows: list[list[Cell]] = [
-        [utc(view.due_at), view.decision, _outcome(session, view), view.delivery or "-", view.actor or "-"]
-        for view in found
+        [utc(view.due_at), view.decision, _outcome_cell(session, view), view.delivery or "-", view.actor or "-"]
+        for view in occurrences
     ]
     session.out.table(["DUE", "DECISION", "OUTCOME", "DELIVERY", "ASKED FOR BY"], rows)
     return 0
@@ -167,22 +170,22 @@ def history(
 
 def _print_state(session: CliSession, view: ScheduleView) -> None:
     if session.out.is_table:
-        session.out.line(f"{view.name}: {_state(view, session.now())}; next {utc(view.next_at)}")
+        session.out.line(f"{view.name}: {_state_text(view, session.now())}; next {utc(view.next_at)}")
     else:
         session.out.document(view.as_dict())
 
 
-def _outcome(session: CliSession, view: OccurrenceView) -> Cell:
+def _outcome_cell(session: CliSession, view: OccurrenceView) -> Cell:
     return "-" if view.disposition is None else session.out.mark(view.disposition)
 
 
-def _last(session: CliSession, view: ScheduleView) -> Cell:
+def _last_run_cell(session: CliSession, view: ScheduleView) -> Cell:
     if view.last is None:
         return "-"
     return session.out.mark(view.last.disposition or "purged", f"{utc(view.last.due_at)} {view.last.disposition or ''}")
 
 
-def _state(view: ScheduleView, now: int) -> str:
+def _state_text(view: ScheduleView, now: int) -> str:
     if view.paused_at is not None:
         return f"paused by {view.paused_by}: {view.paused_why}"
     if trouble := view.trouble(now):

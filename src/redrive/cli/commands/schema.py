@@ -61,12 +61,12 @@ def list_(session: CliSession) -> int | None:
 
 def remove(session: CliSession, event_type: EventType, reason: WhyNot = None) -> int | None:
     """Remove an event type's schema: its payloads are no longer checked."""
-    registry = session.backend().destinations
-    known = registry.schemas()
-    if event_type not in known:
-        hint = did_you_mean(event_type, known, "see: redrive schema list")
+    destinations = session.backend().destinations
+    schemas = destinations.schemas()
+    if event_type not in schemas:
+        hint = did_you_mean(event_type, schemas, "see: redrive schema list")
         raise NotFound(f"event type {event_type!r} has no schema", param="event_type", hint=hint)
-    registry.set_schema(event_type, None, actor=session.actor, reason=reason)
+    destinations.set_schema(event_type, None, actor=session.actor, reason=reason)
     if session.out.is_table:
         session.out.line(f"payloads of {event_type} are no longer checked")
     else:

@@ -51,30 +51,32 @@ def init(session: CliSession) -> int | None:
     from redrive.ledger import opening
 
     app = session.app()
-    steps = opening.create(app.url, app.environment)
-    held = opening.pending(app.url).held
+    migrations = opening.create(app.url, app.environment)
+    pending_migrations = opening.pending(app.url).held
     path = opening.path(app.url)
-    created = any(step.version == 1 for step in steps)
+    created = any(migration.version == 1 for migration in migrations)
     if not session.out.is_table:
         session.out.document(
             {
                 "ledger": opening.where(app.url),
                 "path": path,
                 "environment": app.environment,
-                "steps": [step.label for step in steps],
-                "pending": [step.label for step in held],
+                "steps": [migration.label for migration in migrations],
+                "pending": [migration.label for migration in pending_migrations],
                 "created": created,
             }
         )
         return 0
-    shown = path or opening.where(app.url)
+    location = path or opening.where(app.url)
     if created:
-        session.out.line(f"created ledger {shown} for environment {app.environment!r}")
-    elif steps:
-        session.out.line(f"ledger {shown} already exists; applied {', '.join(step.label for step in steps)}")
+        session.out.line(f"created ledger {location} for environment {app.environment!r}")
+    elif migrations:
+        session.out.line(
+            f"ledger {location} already exists; applied {', '.join(migration.label for migration in migrations)}"
+        )
     else:
-        session.out.line(f"ledger {shown} already exists for environment {app.environment!r}; nothing was changed")
-    _note_held(session, held)
+        session.out.line(f"ledger {location} already exists for environment {app.environment!r}; nothing was changed")
+    _note_pending_migrations(session, pending_migrations)
     session.out.note("next, to send webhooks:")
     session.out.note("  redrive destination add orders https://example.com/hooks --generate-secret orders.secret")
     session.out.note("  redrive publish order.paid '{\"order\": 1}' --event-id order-1")
@@ -104,29 +106,33 @@ def migrate(session: CliSession, sql: ShowSql = False, finish: Finish = False, f
             session.out.document({"pending": bool(text), "sql": text})
         return 0
     opening.pending(app.url)  # Fail if the ledger is missing, instead of creating it.
-    steps = [step.label for step in opening.create(app.url, app.environment, finish=finish, force=force)]
-    held = opening.pending(app.url).held
+    applied_labels = [
+        migration.label for migration in opening.create(app.url, app.environment, finish=finish, force=force)
+    ]
+    pending_migrations = opening.pending(app.url).held
     if not session.out.is_table:
         session.out.document(
             {
                 "ledger": opening.where(app.url),
                 "environment": app.environment,
-                "steps": steps,
-                "pending": [step.label for step in held],
+                "steps": applied_labels,
+                "pending": [migration.label for migration in pending_migrations],
             }
         )
         return 0
-    if steps:
-        session.out.line(f"applied {plural(len(steps), 'migration')}: {', '.join(steps)}")
+    if applied_labels:
+        session.out.line(f"applied {plural(len(applied_labels), 'migration')}: {', '.join(applied_labels)}")
     else:
-        session.out.line("nothing was changed" if held else "the ledger is up to date; nothing was changed")
-    _note_held(session, held)
+        session.out.line(
+            "nothing was changed" if pending_migrations else "the ledger is up to date; nothing was changed"
+        )
+    _note_pending_migrations(session, pending_migrations)
     return 0
 
 
-def _note_held(session: CliSession, held: Sequence[SchemaMigration]) -> None:
-    if held:
-        session.out.note(f"breaking migrations are pending: {', '.join(step.label for step in held)}")
+def _note_pending_migrations(session: CliSession, migrations: Sequence[SchemaMigration]) -> None:
+    if migrations:
+        session.out.note(f"breaking migrations are pending: {', '.join(migration.label for migration in migrations)}")
         session.out.note(f"once every worker runs redrive {__version__}, run: redrive migrate --finish")
 
 
@@ -138,27 +144,30 @@ def check(session: CliSession) -> int | None:
     from redrive.ledger import opening
     from redrive.webhooks.secret_checks import check_expiry
 
-    consumes = any(queue.consume for queue in (session.settings.queues or {}).values())
-    app = session.app(handlers=consumes)
-    found = [*opening.look(app.url, app.environment), retention(app.retention), _authorities()]
-    if all(finding.state != "failed" for finding in found):
-        found += check_expiry(app.ledger)
+    has_consumers = any(queue.consume for queue in (session.settings.queues or {}).values())
+    app = session.app(handlers=has_consumers)
+    findings = [*opening.look(app.url, app.environment), retention(app.retention), _check_ca_certificates()]
+    if all(finding.state != "failed" for finding in findings):
+        findings += check_expiry(app.ledger)
     if app.mechanism != DATABASE:
-        found.append(asyncio.run(broker.check(app.mechanism, app.environment)))
+        findings.append(asyncio.run(broker.check(app.mechanism, app.environment)))
     if app.queues:
         from redrive.bridge import health
 
-        found += health.check(app.queues.values(), app.job_handlers if session.settings.app else None)
-    well = all(one.state != "failed" for one in found)
+        findings += health.check(app.queues.values(), app.job_handlers if session.settings.app else None)
+    is_healthy = all(check_result.state != "failed" for check_result in findings)
     if not session.out.is_table:
-        session.out.document({"ok": well, "checks": [one._asdict() for one in found]})
-        return 0 if well else 1
-    rows = [(one.check, session.out.mark(one.state), one.value, one.advice or "") for one in found]
+        session.out.document({"ok": is_healthy, "checks": [check_result._asdict() for check_result in findings]})
+        return 0 if is_healthy else 1
+    rows = [
+        (check_result.check, session.out.mark(check_result.state), check_result.value, check_result.advice or "")
+        for check_result in findings
+    ]
     session.out.table(("CHECK", "STATE", "VALUE", "WHAT TO DO"), rows)
-    return 0 if well else 1
+    return 0 if is_healthy else 1
 
 
-def _authorities() -> CheckResult:
+def _check_ca_certificates() -> CheckResult:
     """Check that CA certificates are available for HTTPS webhooks."""
     from redrive.webhooks.sender.tls import has_authorities
 
@@ -186,21 +195,24 @@ def config(session: CliSession) -> int | None:
         (name, opening.where(value) if name == "ledger" else value, origin) for name, value, origin in settings.items()
     ]
     if not session.out.is_table:
-        shown = {name: {"value": _plain(value), "origin": origin} for name, value, origin in items}
-        session.out.document({"profile": session.profile, "settings": shown})
+        settings_json = {name: {"value": _to_json_value(value), "origin": origin} for name, value, origin in items}
+        session.out.document({"profile": session.profile, "settings": settings_json})
         return 0
-    few = worker.for_threads().slots
-    remark = "" if few == worker.slots else f"; {few} with handlers that are not async"
-    rows = [(name, _shown(name, value), origin + (remark if name == "slots" else "")) for name, value, origin in items]
+    thread_slots = worker.for_threads().slots
+    remark = "" if thread_slots == worker.slots else f"; {thread_slots} with handlers that are not async"
+    rows = [
+        (name, _format_setting(name, value), origin + (remark if name == "slots" else ""))
+        for name, value, origin in items
+    ]
     session.out.table(("SETTING", "VALUE", "FROM"), rows)
     return 0
 
 
-def _plain(value: Any) -> Any:
+def _to_json_value(value: Any) -> Any:
     return list(value) if isinstance(value, tuple) else value
 
 
-def _shown(name: str, value: Any) -> str:
+def _format_setting(name: str, value: Any) -> str:
     if value is None or value == ():
         return "-"
     if isinstance(value, bool):
@@ -221,12 +233,12 @@ def version(session: CliSession) -> int | None:
     from redrive.ledger.sqlite.connect import wal_defect
 
     try:
-        server = opening.is_postgres(session.settings.ledger)
+        uses_postgres = opening.is_postgres(session.settings.ledger)
     except RedriveError:  # Print the version even if the configuration is invalid.
-        server = False
-    psycopg, libpq = _driver()
+        uses_postgres = False
+    psycopg, libpq = _driver_versions()
 
-    shown = {
+    versions = {
         "redrive": __version__,
         "python": platform.python_version(),
         "sqlite": sqlite3.sqlite_version,
@@ -235,22 +247,22 @@ def version(session: CliSession) -> int | None:
         "libpq": libpq,
     }
     if not session.out.is_table:
-        session.out.document(shown)
+        session.out.document(versions)
         return 0
-    opens = f"SQLite {shown['sqlite']}"
-    if server:
-        opens = "no psycopg" if psycopg is None else f"psycopg {psycopg}, libpq {libpq}"
-    session.out.line(f"redrive {__version__} (Python {shown['python']}, {opens})")
-    if shown["sqlite_defect"] is not None and not server:
-        session.out.note(str(shown["sqlite_defect"]))
+    driver_text = f"SQLite {versions['sqlite']}"
+    if uses_postgres:
+        driver_text = "no psycopg" if psycopg is None else f"psycopg {psycopg}, libpq {libpq}"
+    session.out.line(f"redrive {__version__} (Python {versions['python']}, {driver_text})")
+    if versions["sqlite_defect"] is not None and not uses_postgres:
+        session.out.note(str(versions["sqlite_defect"]))
     return 0
 
 
-def _driver() -> tuple[str | None, str | None]:
+def _driver_versions() -> tuple[str | None, str | None]:
     """Return the versions of psycopg and libpq, or (None, None) if psycopg is not installed."""
     try:
         import psycopg
     except ImportError:
         return None, None
-    number = psycopg.pq.version()
-    return psycopg.__version__, f"{number // 10_000}.{number % 10_000}"
+    libpq_version = psycopg.pq.version()
+    return psycopg.__version__, f"{libpq_version // 10_000}.{libpq_version % 10_000}"

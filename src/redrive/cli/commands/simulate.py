@@ -51,41 +51,41 @@ def simulate(
     """
     from redrive.simulation.scenario import built_in, load
 
-    out = session.out
+    output = session.out
     if (list_scenarios or print_source) and (html is not None or seed is not None or fleet != "both"):
         raise InvalidInput("--list and --print do not run a simulation", hint="remove --html, --seed and --fleet")
     if list_scenarios:
         if scenario is not None or print_source:
             raise InvalidInput("--list does not take a scenario", param="scenario", hint="remove --list")
-        _list(out)
+        _list_scenarios(output)
     elif scenario is None:
         hint = f"give the path of a TOML file, or one of {', '.join(built_in())}"
         raise InvalidInput("a scenario is required", param="scenario", hint=hint)
     elif not print_source:
-        _run(out, scenario, html, seed, fleet)
-    elif out.is_table:
-        out.raw(load(scenario).source)
+        _run_scenario(output, scenario, html, seed, fleet)
+    elif output.is_table:
+        output.raw(load(scenario).source)
     else:
-        out.document({"scenario": scenario, "toml": load(scenario).source})
+        output.document({"scenario": scenario, "toml": load(scenario).source})
     return 0
 
 
-def _list(out: Output) -> None:
+def _list_scenarios(output: Output) -> None:
     from redrive.simulation.scenario import built_in, parse
 
     rows = [(name, parse(text, name).description) for name, text in built_in().items()]
-    if out.is_table:
-        out.table(("SCENARIO", "DESCRIPTION"), rows)
+    if output.is_table:
+        output.table(("SCENARIO", "DESCRIPTION"), rows)
     else:
-        out.records({"scenario": name, "description": description} for name, description in rows)
+        output.records({"scenario": name, "description": description} for name, description in rows)
 
 
-def _run(out: Output, name: str, html: Path | None, seed: int | None, fleet: str) -> None:
+def _run_scenario(output: Output, name: str, html: Path | None, seed: int | None, fleet: str) -> None:
     from redrive.simulation import charts, engine, report, summary
     from redrive.simulation.fleet import Scaling
     from redrive.simulation.scenario import MAX_SEED, load
 
-    fleets = [one for one in Scaling if fleet in (one, "both")]
+    fleets = [candidate for candidate in Scaling if fleet in (candidate, "both")]
     if not fleets:
         raise InvalidInput("--fleet must be warm, from-zero or both", param="fleet")
     scenario = load(name)
@@ -97,19 +97,21 @@ def _run(out: Output, name: str, html: Path | None, seed: int | None, fleet: str
         report.prepare(html)
         if html.exists() and Path(name).exists() and html.samefile(name):
             raise InvalidInput("--html would overwrite the scenario", param="html", hint="use --html report.html")
-    with out.progress("simulating deliveries") as progress:
+    with output.progress("simulating deliveries") as progress:
         results = engine.simulate(scenario, fleets, progress)
     if html is not None:
         report.write(html, charts.render(scenario, results))
-    if not out.is_table:
-        figures = [result.as_dict() for result in results]
-        out.document({"scenario": name, "seed": scenario.seed, "deliveries": scenario.deliveries, "results": figures})
+    if not output.is_table:
+        result_dicts = [result.as_dict() for result in results]
+        output.document(
+            {"scenario": name, "seed": scenario.seed, "deliveries": scenario.deliveries, "results": result_dicts}
+        )
         return
-    out.line(scenario.description or name, "bold")
-    out.line(summary.setup(scenario))
+    output.line(scenario.description or name, "bold")
+    output.line(summary.setup(scenario))
     policies = list(scenario.policies)
     for scaling, group in summary.by_fleet(results).items():
-        out.line("")
-        out.table([summary.FLEET_TITLES[scaling].upper(), *policies], summary.rows(group), right=policies)
+        output.line("")
+        output.table([summary.FLEET_TITLES[scaling].upper(), *policies], summary.rows(group), right=policies)
     if html is not None:
-        out.note(f"wrote {html}")
+        output.note(f"wrote {html}")

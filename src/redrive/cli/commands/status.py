@@ -30,8 +30,8 @@ Fail = Annotated[
         "--fail", help="Exit with 5 if deliveries are stopped, failing, held or overloaded, or dead letters are open"
     ),
 ]
-_HEALTHY = ("working", "on time", "idle", "empty")
-_ORDER = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
+_HEALTHY_PREFIXES = ("working", "on time", "idle", "empty")
+_STATE_ORDER = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
 
 
 def register(app: typer.Typer) -> None:
@@ -52,31 +52,31 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
     Example: redrive status --due -o json
     """
     if due:
-        _due(session, session.operations.due())
+        _print_due(session, session.operations.due())
         return 0
     view = session.operations.status()
-    kept = session.operations.retention()
-    closed = session.backend().insight.describe_blocks(view.closed, view.now_at)
+    retention = session.operations.retention()
+    blocks = session.backend().insight.describe_blocks(view.closed, view.now_at)
     names = session.operations.destination_names()
-    explained = explain_status(view, names, closed)
-    if explained.startswith(_HEALTHY) and (failing := session.backend().insight.failing_destinations()):
-        explained = explain_failing(failing, view, names)
-    healthy = explained.startswith(_HEALTHY) and not view.dead_letters_open.count
+    explanation = explain_status(view, names, blocks)
+    if explanation.startswith(_HEALTHY_PREFIXES) and (failing := session.backend().insight.failing_destinations()):
+        explanation = explain_failing(failing, view, names)
+    is_healthy = explanation.startswith(_HEALTHY_PREFIXES) and not view.dead_letters_open.count
     queues = session.app().queue_status() if session.far is None else []
-    troubled = next((queue for queue in queues if queue.problem), None)
-    if troubled is not None and healthy:
-        explained, healthy = f"queue {troubled.summary}", False
-    exit_status = 5 if fail and not healthy else 0
+    troubled_queue = next((queue for queue in queues if queue.problem), None)
+    if troubled_queue is not None and is_healthy:
+        explanation, is_healthy = f"queue {troubled_queue.summary}", False
+    exit_status = 5 if fail and not is_healthy else 0
     if not session.out.is_table:
         rules = session.backend().retention
-        shown = {"rules": None if rules is None else rules.as_dict(), **kept.as_dict()}
-        listed = {"queues": [queue.as_dict() for queue in queues]} if queues else {}
-        session.out.document({**view.as_dict(), "retention": shown, **listed, "explanation": explained})
+        retention_json = {"rules": None if rules is None else rules.as_dict(), **retention.as_dict()}
+        queues_json = {"queues": [queue.as_dict() for queue in queues]} if queues else {}
+        session.out.document({**view.as_dict(), "retention": retention_json, **queues_json, "explanation": explanation})
         return exit_status
-    out = session.out
-    out.line(explained, style="bold")
-    facts = [*_facts(session, view, closed), *_retention(session, view, kept)]
-    out.facts([*facts, *(("queue", queue.summary) for queue in queues)])
+    output = session.out
+    output.line(explanation, style="bold")
+    facts = [*_status_rows(session, view, blocks), *_retention_rows(session, view, retention)]
+    output.facts([*facts, *(("queue", queue.summary) for queue in queues)])
     if view.workers:
         rows = [
             (
@@ -87,43 +87,45 @@ def status(session: CliSession, due: Due = False, fail: Fail = False) -> int | N
             )
             for worker in view.workers
         ]
-        out.table(("WORKER", "WHERE", "HANDLERS", "SEEN"), rows)
+        output.table(("WORKER", "WHERE", "HANDLERS", "SEEN"), rows)
     if view.skew_us > 1_000_000:
-        out.warn(
+        output.warn(
             f"ledger time is {span(view.skew_us)} ahead of this host's clock. If the host's clock is right, stop all "
             "workers and run: redrive verify --repair-clock"
         )
-    if view.wal_defect and out.verbosity > 0:
-        out.note(f"note: {view.wal_defect}")
+    if view.wal_defect and output.verbosity > 0:
+        output.note(f"note: {view.wal_defect}")
     return exit_status
 
 
-def _due(session: CliSession, view: DueView) -> None:
+def _print_due(session: CliSession, view: DueView) -> None:
     if not session.out.is_table:
         session.out.raw(json.dumps(view.as_dict()))
         return
-    oldest = "" if view.oldest_due_us is None else f", the oldest for {span(view.oldest_due_us)}"
-    lost = f", {view.expired_leases:,} of them lost" if view.expired_leases else ""
-    following = next_due(view.next_due_at, view.next_due_us)
+    oldest_text = "" if view.oldest_due_us is None else f", the oldest for {span(view.oldest_due_us)}"
+    lost_text = f", {view.expired_leases:,} of them lost" if view.expired_leases else ""
+    next_due_text = next_due(view.next_due_at, view.next_due_us)
     if view.next_due_at is None:
-        following = "nothing is scheduled for later"
-    kept = f"; {view.kept_back} more paused or throttled" if view.kept_back.count else ""
-    limited = f" ({view.startable} can start)" if view.startable != view.due else ""
-    session.out.line(f"{view.due} due{limited}{oldest}{kept}; {view.leased:,} running{lost}; {following}")
+        next_due_text = "nothing is scheduled for later"
+    throttled_text = f"; {view.kept_back} more paused or throttled" if view.kept_back.count else ""
+    startable_text = f" ({view.startable} can start)" if view.startable != view.due else ""
+    session.out.line(
+        f"{view.due} due{startable_text}{oldest_text}{throttled_text}; {view.leased:,} running{lost_text}; {next_due_text}"
+    )
 
 
-def _retention(session: CliSession, view: StatusView, kept: RetentionView) -> list[tuple[str, Any]]:
+def _retention_rows(session: CliSession, view: StatusView, retention: RetentionView) -> list[tuple[str, Any]]:
     rules = session.backend().retention
     if rules is None or rules.shortest is None:
         return []
     text = str(rules)
-    if kept.oldest_at is not None:
-        text += f"; the oldest delivery is from {utc(kept.oldest_at)} ({ago(kept.oldest_at, view.now_at)})"
+    if retention.oldest_at is not None:
+        text += f"; the oldest delivery is from {utc(retention.oldest_at)} ({ago(retention.oldest_at, view.now_at)})"
     return [("retention", text)]
 
 
-def _facts(session: CliSession, view: StatusView, closed: Sequence[str]) -> list[tuple[str, Any]]:
-    counts = "  ".join(f"{word} {view.dispositions[word]}" for word in _ORDER if word in view.dispositions)
+def _status_rows(session: CliSession, view: StatusView, blocks: Sequence[str]) -> list[tuple[str, Any]]:
+    counts = "  ".join(f"{state} {view.dispositions[state]}" for state in _STATE_ORDER if state in view.dispositions)
     facts: list[tuple[str, Any]] = [
         ("ledger", f"{opening.where(session.settings.ledger)} ({view.environment}), at {utc(view.now_at)}"),
         ("accepted", f"{view.accepted} in total"),
@@ -132,20 +134,20 @@ def _facts(session: CliSession, view: StatusView, closed: Sequence[str]) -> list
     ]
     if view.held.count:
         facts.append(("held", str(view.held)))
-    redrives = session.backend().plans.list(limit=20)
-    facts += [("replay", sentence(one, view.now_at)) for one in redrives if not one.standing(view.now_at).over]
+    replays = session.backend().plans.list(limit=20)
+    facts += [("replay", sentence(replay, view.now_at)) for replay in replays if not replay.standing(view.now_at).over]
     if view.pauses:
-        known = session.operations.naming.labels()
-        facts += [("paused", pause_text(pause, known, view.now_at)) for pause in view.pauses]
-    for found in view.disabled:
+        labels = session.operations.naming.labels()
+        facts += [("paused", pause_text(pause, labels, view.now_at)) for pause in view.pauses]
+    for destination in view.disabled:
         since = ""
-        if found.disabled_at is not None:
-            since = f" since {utc(found.disabled_at)} ({ago(found.disabled_at, view.now_at)})"
-        whose = "" if found.tenant == "default" else f" of tenant {found.tenant}"
-        facts.append(("disabled", f"{found.name}{whose}{since}: {found.why or 'no reason recorded'}"))
-    facts += [("blocked", text) for text in closed]
-    if view.closed_total > len(closed):
-        facts.append(("blocked", f"and {view.closed_total - len(closed):,} more: redrive limit list"))
+        if destination.disabled_at is not None:
+            since = f" since {utc(destination.disabled_at)} ({ago(destination.disabled_at, view.now_at)})"
+        tenant_text = "" if destination.tenant == "default" else f" of tenant {destination.tenant}"
+        facts.append(("disabled", f"{destination.name}{tenant_text}{since}: {destination.why or 'no reason recorded'}"))
+    facts += [("blocked", text) for text in blocks]
+    if view.closed_total > len(blocks):
+        facts.append(("blocked", f"and {view.closed_total - len(blocks):,} more: redrive limit list"))
     facts += [("overloaded", capacity.overload(load).removeprefix("overloaded: ")) for load in view.overloads]
     if view.expired_leases:
         facts.append(("lost", f"{plural(view.expired_leases, 'attempt')} with an expired lease, not yet recovered"))

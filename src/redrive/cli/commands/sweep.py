@@ -63,31 +63,31 @@ def plan(
     ] = False,
 ) -> int | None:
     """Show the cutoff, the open holds, and the rows to delete per table and tenant. Deletes nothing."""
-    moment = None if at is None else read_instant(at, "at")
+    as_of = None if at is None else read_instant(at, "at")
     if explain:
-        lines = session.app(handlers=True).sweeps.explain(policy, moment)
+        lines = session.app(handlers=True).sweeps.explain(policy, as_of)
         session.out.raw("\n".join(lines)) if session.out.is_table else session.out.document({"plan": list(lines)})
         return 0
-    impact, found = (
-        _sweeps(session).impact(policy, moment),
-        _of_selected_tenant(session, _sweeps(session).plan(policy, moment)),
+    impact, tenant_counts = (
+        _sweeps(session).impact(policy, as_of),
+        _of_selected_tenant(session, _sweeps(session).plan(policy, as_of)),
     )
     if not session.out.is_table:
-        session.out.records((one.as_dict() for one in found), {"impact": impact.as_dict()})
+        session.out.records((due.as_dict() for due in tenant_counts), {"impact": impact.as_dict()})
         return 0
     tenants, removable, held = 0, 0, 0
     largest: list[tuple[int, str, TenantBacklog]] = []
-    for one in found:
-        tenants, removable, held = tenants + 1, removable + one.removable, held + one.held
-        (heapq.heappush if len(largest) < SHOWN else heapq.heappushpop)(largest, (one.eligible, one.tenant, one))
+    for due in tenant_counts:
+        tenants, removable, held = tenants + 1, removable + due.removable, held + due.held
+        (heapq.heappush if len(largest) < SHOWN else heapq.heappushpop)(largest, (due.eligible, due.tenant, due))
     rows: list[list[Cell]] = [
-        [one.tenant, f"{one.removable:,}", f"{one.held:,}", f"{one.blocked:,}"]
-        for _, _, one in sorted(largest, reverse=True)
+        [due.tenant, f"{due.removable:,}", f"{due.held:,}", f"{due.blocked:,}"]
+        for _, _, due in sorted(largest, reverse=True)
     ]
     if rows:
         action = "WOULD GO" if session.out.is_piped else f"TO {impact.action.upper()}"
-        head = ["TENANT", action, "HELD", "BLOCKED"]
-        session.out.table(head, rows, right=head[1:])
+        headers = ["TENANT", action, "HELD", "BLOCKED"]
+        session.out.table(headers, rows, right=headers[1:])
     session.out.line(
         f"a sweep would {impact.action} {plural(removable, 'row')} of {plural(tenants, 'tenant')} "
         f"and keep {held:,} held; nothing was deleted"
@@ -104,18 +104,18 @@ def run(session: CliSession, policy: Policy, at: At = None, no_counts: NoCounts 
 
     Example: redrive sweep run notes
     """
-    sweeps, moment = _sweeps(session), None if at is None else read_instant(at, "at")
-    _refuse_other_tenants(session, policy, moment)
-    counted = session.out.is_table and not no_counts and not any(one.stops for one in sweeps.check(policy))
-    impact = sweeps.impact(policy, moment) if counted else None
-    made = sweeps.run(policy, moment, actor=session.actor)
-    _print_summary(session, made)  # first, because scripts read the sweep ID from the first line
+    sweeps, as_of = _sweeps(session), None if at is None else read_instant(at, "at")
+    _refuse_other_tenants(session, policy, as_of)
+    should_count = session.out.is_table and not no_counts and not any(finding.stops for finding in sweeps.check(policy))
+    impact = sweeps.impact(policy, as_of) if should_count else None
+    sweep = sweeps.run(policy, as_of, actor=session.actor)
+    _print_summary(session, sweep)  # first, because scripts read the sweep ID from the first line
     if impact is not None:
         print_impact(session.out, impact)
         print_undo_period(session, impact)
-    if made.awaits_confirmation:
+    if sweep.awaits_confirmation:
         return UNCONFIRMED
-    if session.out.is_table and made.open:
+    if session.out.is_table and sweep.open:
         session.out.note(_forecast_text(sweeps.forecast(policy)))
     return 0
 
@@ -136,11 +136,11 @@ def confirm(session: CliSession, sweep: Sweep, reason: Reason) -> int | None:
 
 def forecast(session: CliSession, policy: Policy) -> int | None:
     """Estimate the duration of a policy's next sweep, and whether it fits the schedule."""
-    found = _sweeps(session).forecast(policy)
+    estimate = _sweeps(session).forecast(policy)
     if session.out.is_table:
-        session.out.line(_forecast_text(found))
+        session.out.line(_forecast_text(estimate))
     else:
-        session.out.document({**found.as_dict(), "too_long": found.too_long})
+        session.out.document({**estimate.as_dict(), "too_long": estimate.too_long})
     return 0
 
 
@@ -152,22 +152,22 @@ def list_(
     ] = 20,
 ) -> int | None:
     """List sweeps, the latest first."""
-    found = _sweeps(session).latest(policy, limit)
+    sweeps = _sweeps(session).latest(policy, limit)
     if not session.out.is_table:
-        session.out.records(view.as_dict() for view in found)
+        session.out.records(view.as_dict() for view in sweeps)
         return 0
     rows: list[list[Cell]] = [
         [
             view.id,
-            _state(view),
+            _state_text(view),
             f"{view.done:,}/{view.partitions:,}",
             f"{view.deleted:,}",
             f"{view.held:,}" if view.is_whole else "-",
         ]
-        for view in found
+        for view in sweeps
     ]
-    head = ["SWEEP", "STATE", "PARTITIONS", "DELETED", "HELD"]
-    session.out.table(head, rows, right=head[2:])
+    headers = ["SWEEP", "STATE", "PARTITIONS", "DELETED", "HELD"]
+    session.out.table(headers, rows, right=headers[2:])
     return 0
 
 
@@ -177,17 +177,17 @@ def show(session: CliSession, sweep: Sweep) -> int | None:
     if not session.out.is_table:
         session.out.document(view.as_dict())
         return 0
-    left = f"{view.held:,} held, {view.narrowed:,} kept because retention was extended"
+    kept_text = f"{view.held:,} held, {view.narrowed:,} kept because retention was extended"
     if not view.is_whole:
-        left = f"for the other counts, run: redrive sweep report {view.id}"
+        kept_text = f"for the other counts, run: redrive sweep report {view.id}"
     facts: list[tuple[str, Cell]] = [
         ("sweep", view.id),
-        ("state", _state(view)),
+        ("state", _state_text(view)),
         ("policy", f"{view.policy}, version {view.policy_version}"),
         ("deletes before", utc(view.cutoff_at)),
         ("took", "-" if view.duration_us is None else span(view.duration_us)),
         ("partitions", f"{view.done:,} of {view.partitions:,} done"),
-        ("rows", f"{view.deleted:,} deleted, {left}"),
+        ("rows", f"{view.deleted:,} deleted, {kept_text}"),
     ]
     session.out.facts(facts)
     print_archive(session.out, view.archive)
@@ -217,30 +217,30 @@ def report(
             raise InvalidInput(f"{html} cannot be written: {exc.strerror}", param="html") from None
         session.out.note(f"wrote {html}")
         return 0
-    found = list(tenants if view.policy == OWN_RETENTION else _of_selected_tenant(session, tenants))
+    results = list(tenants if view.policy == OWN_RETENTION else _of_selected_tenant(session, tenants))
     # The stored totals cover only finished partitions, so use the current per-tenant counts.
-    view = replace(view, held=sum(one.held for one in found), deleted=sum(one.deleted for one in found))
+    view = replace(view, held=sum(result.held for result in results), deleted=sum(result.deleted for result in results))
     if not session.out.is_table:
-        session.out.document({**view.as_dict(), "tenants": [one.as_dict() for one in found]})
+        session.out.document({**view.as_dict(), "tenants": [result.as_dict() for result in results]})
         return 0
     rows: list[list[Cell]] = [
         [
-            one.tenant,
-            session.out.mark(one.state),
-            *(f"{getattr(one, name):,}" for name in COUNTS),
-            "-" if one.hold_version is None else f"{one.hold_version:,}",
-            "-" if one.took_us is None else span(one.took_us),
-            one.problem or "",
+            result.tenant,
+            session.out.mark(result.state),
+            *(f"{getattr(result, name):,}" for name in COUNTS),
+            "-" if result.hold_version is None else f"{result.hold_version:,}",
+            "-" if result.took_us is None else span(result.took_us),
+            result.problem or "",
         ]
-        for one in found
+        for result in results
     ]
     if rows:
-        head = [*(name.upper() for name in COUNTS), "HOLD VERSION", "TOOK"]
-        who = "ENDED AS" if view.policy == OWN_RETENTION else "TENANT"
-        session.out.table([who, "STATE", *head, "PROBLEM"], rows, right=head)
+        headers = [*(name.upper() for name in COUNTS), "HOLD VERSION", "TOOK"]
+        first_header = "ENDED AS" if view.policy == OWN_RETENTION else "TENANT"
+        session.out.table([first_header, "STATE", *headers, "PROBLEM"], rows, right=headers)
     _print_summary(session, view)
-    took = "in progress" if view.duration_us is None else f"took {span(view.duration_us)}"
-    session.out.line(f"policy version {view.policy_version}; {took}")
+    duration_text = "in progress" if view.duration_us is None else f"took {span(view.duration_us)}"
+    session.out.line(f"policy version {view.policy_version}; {duration_text}")
     return 0
 
 
@@ -278,7 +278,7 @@ def _print_summary(session: CliSession, view: SweepView) -> None:
         session.out.document(view.as_dict())
         return
     session.out.line(
-        f"{view.id}: {_state(view)}, {view.done:,} of {plural(view.partitions, 'partition')} done; "
+        f"{view.id}: {_state_text(view)}, {view.done:,} of {plural(view.partitions, 'partition')} done; "
         f"{plural(view.deleted, 'row')} from before {utc(view.cutoff_at)} deleted, {view.held:,} held"
     )
     print_archive(session.out, view.archive)
@@ -295,7 +295,7 @@ def _print_problem(session: CliSession, view: SweepView) -> None:
         session.out.line(f"to list the references, run: redrive retention check {view.policy}")
 
 
-def _state(view: SweepView) -> str:
+def _state_text(view: SweepView) -> str:
     if view.cancelled_at is not None:
         return f"cancelled by {view.cancelled_by}"
     if view.awaits_confirmation:
@@ -307,20 +307,20 @@ def _state(view: SweepView) -> str:
     return f"ended, switched off for {plural(view.disabled, 'partition')}" if view.disabled else "done"
 
 
-def _forecast_text(found: Forecast) -> str:
+def _forecast_text(estimate: Forecast) -> str:
     """Describe a forecast in one line."""
-    if found.per_second is None or found.partitions is None:
-        return f"no estimate for {found.policy} until its first sweep has finished"
-    if found.takes_us is None:
-        return f"no running worker has policy {found.policy}: start one with redrive worker"
-    each = "" if found.partition_us is None else f", {span(found.partition_us)} each"
-    bound = found.rate if found.bound == "rate" else f"{found.slots} slots{each}"
-    if found.bound == "row_rate":
-        bound = f"rows are limited to {found.row_rate}"
-    words = f"{plural(found.partitions, 'partition')} take about {span(found.takes_us)} ({bound})"
-    if found.too_long and found.period_us is not None:
-        return f"{words}: longer than the {span(found.period_us)} from one sweep to the next"
-    return words
+    if estimate.per_second is None or estimate.partitions is None:
+        return f"no estimate for {estimate.policy} until its first sweep has finished"
+    if estimate.takes_us is None:
+        return f"no running worker has policy {estimate.policy}: start one with redrive worker"
+    per_partition = "" if estimate.partition_us is None else f", {span(estimate.partition_us)} each"
+    bottleneck = estimate.rate if estimate.bound == "rate" else f"{estimate.slots} slots{per_partition}"
+    if estimate.bound == "row_rate":
+        bottleneck = f"rows are limited to {estimate.row_rate}"
+    text = f"{plural(estimate.partitions, 'partition')} take about {span(estimate.takes_us)} ({bottleneck})"
+    if estimate.too_long and estimate.period_us is not None:
+        return f"{text}: longer than the {span(estimate.period_us)} from one sweep to the next"
+    return text
 
 
 command(group, "plan")(plan)

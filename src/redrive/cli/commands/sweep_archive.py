@@ -51,7 +51,7 @@ def restore(
 
     Example: redrive sweep restore notes:2026-08-21T02:00Z --tenant acme --reason "wrong retention period"
     """
-    out, sweeps = session.out, session.backend(handlers=True).sweeps
+    output, sweeps = session.out, session.backend(handlers=True).sweeps
     options: dict[str, Any] = {
         "tenant": tenant,
         "discard_dropped_columns": discard_dropped_columns,
@@ -61,15 +61,15 @@ def restore(
         check_reason(reason)
     if reason is None or not yes:
         report = sweeps.preview_restore(sweep, **options)
-        if out.is_table or reason is None:
-            _print_report(out, report)
+        if output.is_table or reason is None:
+            _print_report(output, report)
         if reason is None:
-            if out.is_table and report.restored:
-                out.note("preview only; pass --reason to restore the rows")
+            if output.is_table and report.restored:
+                output.note("preview only; pass --reason to restore the rows")
             return 0
-        out.confirm(f"restore {plural(report.restored, 'record')} of {plural(report.tenants, 'tenant')}?", yes=yes)
+        output.confirm(f"restore {plural(report.restored, 'record')} of {plural(report.tenants, 'tenant')}?", yes=yes)
     report = sweeps.restore(sweep, reason=reason, **options, actor=session.actor)
-    _print_report(out, report)
+    _print_report(output, report)
     return CONFLICTED if report.conflicted else 0
 
 
@@ -84,33 +84,39 @@ def export(session: CliSession, sweep: Sweep, tenant: Tenant = None, reason: Why
     return 0
 
 
-def _print_report(out: Output, report: RestoreReport) -> None:
-    if not out.is_table:
-        out.document(report.as_dict())
+def _print_report(output: Output, report: RestoreReport) -> None:
+    if not output.is_table:
+        output.document(report.as_dict())
         return
     if report.rows:
-        out.table(["TABLE", "ROWS"], [[table, f"{count:,}"] for table, count in report.rows.items()], right=["ROWS"])
+        output.table(["TABLE", "ROWS"], [[table, f"{count:,}"] for table, count in report.rows.items()], right=["ROWS"])
     if report.conflicts:
         conflicts: list[list[Cell]] = [
             [conflict.tenant, conflict.key, conflict.table, conflict.kind, conflict.detail]
             for conflict in report.conflicts
         ]
-        out.table(["TENANT", "RECORD", "TABLE", "CONFLICT", "DETAIL"], conflicts)
-    out.line(
+        output.table(["TENANT", "RECORD", "TABLE", "CONFLICT", "DETAIL"], conflicts)
+    output.line(
         f"{'would restore' if report.preview else 'restored'} {plural(report.restored, 'record')} of "
         f"{plural(report.tenants, 'tenant')}; conflicts keep {report.conflicted:,} in the archive"
     )
     if report.references or report.references_skipped:
-        out.line(f"references: {report.references:,} set back, {report.references_skipped:,} changed or deleted since")
+        output.line(
+            f"references: {report.references:,} set back, {report.references_skipped:,} changed or deleted since"
+        )
     for kind, hint in _HINTS.items():
         if any(conflict.kind == kind for conflict in report.conflicts):
-            out.line(hint)
+            output.line(hint)
     if report.related_sweeps:
-        out.warn(f"rows that refer to these may be in other archives; restore next: {', '.join(report.related_sweeps)}")
+        output.warn(
+            f"rows that refer to these may be in other archives; restore next: {', '.join(report.related_sweeps)}"
+        )
     if report.stopped_partitions:
-        out.line(f"cancelled {plural(report.stopped_partitions, 'partition')} that could have deleted the rows again")
+        output.line(
+            f"cancelled {plural(report.stopped_partitions, 'partition')} that could have deleted the rows again"
+        )
     if report.warning:
-        out.warn(report.warning)
+        output.warn(report.warning)
 
 
 def print_undo_period(session: CliSession, impact: Impact) -> None:

@@ -18,14 +18,23 @@ def print_impact(out: Output, impact: Impact) -> None:
     exception = ", except for tenants with their own period" if impact.tenant_periods else ""
     period = f" (keep {span(impact.keep_us)})" if impact.keep_us else ""
     out.line(f"{impact.policy}: cutoff {utc(impact.cutoff_at)}{period}{exception}")
-    head = ["TABLE", f"TO {impact.action.upper()}", "TOTAL", "SHARE"]
-    tables = [[one.table, f"{one.affected:,}", f"{one.total:,}", percent(one.share)] for one in impact.tables]
-    out.table(head, tables, right=head[1:])
+    headers = ["TABLE", f"TO {impact.action.upper()}", "TOTAL", "SHARE"]
+    tables = [
+        [table_impact.table, f"{table_impact.affected:,}", f"{table_impact.total:,}", percent(table_impact.share)]
+        for table_impact in impact.tables
+    ]
+    out.table(headers, tables, right=headers[1:])
     if impact.upper_bound:
         out.line("these counts include any rows that the divide function leaves out")
-    for one in impact.holds:
-        protected = f"{plural(one.covered, 'row')} ({one.protected:,} expired)" if one.covered else "NO ROWS"
-        out.line(f"holds on {one.table} from {one.source}: {one.open:,} open, protecting {protected}")
+    for hold_count in impact.holds:
+        protected = (
+            f"{plural(hold_count.covered, 'row')} ({hold_count.protected:,} expired)"
+            if hold_count.covered
+            else "NO ROWS"
+        )
+        out.line(
+            f"holds on {hold_count.table} from {hold_count.source}: {hold_count.open:,} open, protecting {protected}"
+        )
     if not impact.holds:
         out.line("no legal holds are configured")
     for table, count in impact.blocked_by.items():

@@ -40,8 +40,10 @@ def timeline(session: CliSession, subject: Subject) -> int | None:
     elif subject.startswith("rdr_"):
         entries = history.redrive(subject)
     else:
-        found = session.backend().destinations.get(subject).destination_id
-        entries = sorted([*history.destination(found), *history.dead_letters(found)], key=lambda each: each.at)
+        destination_id = session.backend().destinations.get(subject).destination_id
+        entries = sorted(
+            [*history.destination(destination_id), *history.dead_letters(destination_id)], key=lambda entry: entry.at
+        )
     if not session.out.is_table:
         session.out.records(entry.as_dict() for entry in entries)
         return 0
@@ -50,14 +52,20 @@ def timeline(session: CliSession, subject: Subject) -> int | None:
     if subject.startswith("rdr_"):
         session.out.note(sentence(session.backend().plans.show(subject), now))
     elif subject.startswith("evt_"):
-        to = {str(one.facts["delivery"]): str(one.facts["destination"]) for one in entries if "delivery" in one.facts}
-        called = session.operations.destination_names()
-        for delivery_id, destination in list(to.items())[:_MAX_SHOWN]:
+        destination_by_delivery = {
+            str(entry.facts["delivery"]): str(entry.facts["destination"])
+            for entry in entries
+            if "delivery" in entry.facts
+        }
+        destination_names = session.operations.destination_names()
+        for delivery_id, destination in list(destination_by_delivery.items())[:_MAX_SHOWN]:
             session.out.note(
-                f"{called.get(destination, destination)}: {session.backend().insight.why(delivery_id).text}"
+                f"{destination_names.get(destination, destination)}: {session.backend().insight.why(delivery_id).text}"
             )
-        if len(to) > _MAX_SHOWN:
-            session.out.note(f"and {len(to) - _MAX_SHOWN:,} more; inspect each with: redrive why dlv_...")
+        if len(destination_by_delivery) > _MAX_SHOWN:
+            session.out.note(
+                f"and {len(destination_by_delivery) - _MAX_SHOWN:,} more; inspect each with: redrive why dlv_..."
+            )
     else:
         session.out.note(f"to see whether its deliveries are blocked: redrive why {subject}")
     return 0

@@ -72,11 +72,11 @@ def create(
 
 def list_(session: CliSession) -> int | None:
     """List all tokens, including expired and revoked ones, newest first."""
-    found = session.app().tokens.list()
+    tokens = session.app().tokens.list()
     if not session.out.is_table:
-        session.out.records(view.as_dict() for view in found)
+        session.out.records(view.as_dict() for view in tokens)
         return 0
-    if not found:
+    if not tokens:
         session.out.note("no tokens; create one with: redrive token create --role operator")
         return 0
     now = session.now()
@@ -90,7 +90,7 @@ def list_(session: CliSession) -> int | None:
             "revoked" if view.revoked_at is not None else "expired" if view.expires_at <= now else "good",
             when(view.expires_at, now),
         )
-        for view in found
+        for view in tokens
     ]
     session.out.table(("ID", "WHO", "ROLE", "TENANTS", "EVENTS", "STATE", "EXPIRES"), rows)
     return 0

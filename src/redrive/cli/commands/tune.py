@@ -100,20 +100,20 @@ def tune(
         )
     if html is not None:
         report.prepare(html)
-    out, ledger, tenant = session.out, session.app().ledger, tenant or session.selected_tenant
+    output, ledger, tenant = session.out, session.app().ledger, tenant or session.selected_tenant
     filters = DeliveryFilter(
         destination=destination_id(session, destination, tenant, handler), handler=handler, tenant=tenant
     )
     selection = HistoryFilter(filters.destination, handler, tenant, read_past(since, session.now(), "since") or 0)
-    with out.progress("reading deliveries") as progress:
+    with output.progress("reading deliveries") as progress:
         histories = _without_rehearsals(session, read_histories(ledger, selection, progress=progress))
     if not histories:
-        if unknown := session.operations.naming.unknown(filters):
-            raise unknown
+        if unknown_name_error := session.operations.naming.unknown(filters):
+            raise unknown_name_error
         if html or save_scenario:
             raise NotFound("there is no history to write", hint="widen the filters, or wait for more deliveries")
     findings = []
-    with out.progress("analysing") as progress:
+    with output.progress("analysing") as progress:
         for history in histories:
             findings.append(_analyse(session, history, target / 100, touch_cost))
             progress(len(findings), len(histories))
@@ -121,18 +121,20 @@ def tune(
         _save_scenario(session, findings, save_scenario)
     if html is not None:
         report.write(html, page.render(findings))
-        out.note(f"wrote {html}")
-    if out.is_table:
-        _print(out, findings)
+        output.note(f"wrote {html}")
+    if output.is_table:
+        _print_findings(output, findings)
     else:
-        out.records(finding.as_dict() for finding in findings)
+        output.records(finding.as_dict() for finding in findings)
     return 0
 
 
 def _without_rehearsals(session: CliSession, histories: list[RetryHistory]) -> list[RetryHistory]:
     destinations = session.app().destinations
-    staged = {one.destination_id for tenant in REHEARSAL_TENANTS for one in destinations.list(tenant=tenant)}
-    return [history for history in histories if staged.isdisjoint(history.timelines)]
+    rehearsal_ids = {
+        destination.destination_id for tenant in REHEARSAL_TENANTS for destination in destinations.list(tenant=tenant)
+    }
+    return [history for history in histories if rehearsal_ids.isdisjoint(history.timelines)]
 
 
 def _analyse(session: CliSession, history: RetryHistory, target: float, touch_cost: int) -> TuningFinding:
@@ -149,14 +151,14 @@ def _analyse(session: CliSession, history: RetryHistory, target: float, touch_co
     elif destination is None:
         step = change.for_handler(history.handler, history.timelines, policy)
     else:
-        step = change.for_destination(destination, policy, _connection(session))
+        step = change.for_destination(destination, policy, _connection_options(session))
     return TuningFinding(destination, recovery, advice, step)
 
 
-def _connection(session: CliSession) -> list[str]:
+def _connection_options(session: CliSession) -> list[str]:
     """Return the quoted options with which another command reaches the same ledger, without revealing a password."""
-    given = {**session.flags, "config": session.config, "profile": session.profile}
-    quoted = {name: shlex.quote(value) for name, value in given.items() if value is not None}
+    flags = {**session.flags, "config": session.config, "profile": session.profile}
+    quoted = {name: shlex.quote(value) for name, value in flags.items() if value is not None}
     url = urlsplit(session.flags.get("ledger", ""))
     if url.password or "password" in url.query:
         quoted["ledger"] = '"${LEDGER_URL:?}"'
@@ -174,8 +176,8 @@ def _save_scenario(session: CliSession, findings: list[TuningFinding], path: Pat
     scopes = [Gate(GateKind.HANDLER, history.handler)]
     if len(history.timelines) == 1:
         scopes.insert(0, Gate(GateKind.DESTINATION, next(iter(history.timelines))))
-    limited = {one.gate: one for one in app.limits.list() if one.rate or one.concurrency}
-    limits = next((limited[scope] for scope in scopes if scope in limited), None)
+    limits_by_scope = {view.gate: view for view in app.limits.list() if view.rate or view.concurrency}
+    limits = next((limits_by_scope[scope] for scope in scopes if scope in limits_by_scope), None)
     text = scenario_text(findings[0], app.worker_settings.breaker, limits)
     try:
         with path.open("x", encoding="utf-8") as file:
@@ -186,33 +188,33 @@ def _save_scenario(session: CliSession, findings: list[TuningFinding], path: Pat
     session.out.note(f"wrote {path}; run it with: redrive simulate {shlex.quote(str(path))}")
 
 
-def _print(out: Output, findings: list[TuningFinding]) -> None:
+def _print_findings(output: Output, findings: list[TuningFinding]) -> None:
     if not findings:
-        out.note("there is no history to analyse: no delivery matches, or all are older than the retention period")
+        output.note("there is no history to analyse: no delivery matches, or all are older than the retention period")
         return
     if len(findings) > 1:
-        _print_table(out, overview(findings))
-        out.note("for the evidence and the change to make, add --destination NAME or --handler NAME")
+        _print_table(output, overview(findings))
+        output.note("for the evidence and the change to make, add --destination NAME or --handler NAME")
         return
     (finding,) = findings
-    out.line(f"Retry budget of {finding.title}", style="bold")
-    out.facts(finding.facts())
+    output.line(f"Retry budget of {finding.title}", style="bold")
+    output.facts(finding.facts())
     for table in finding.tables():
-        out.line("")
-        out.line(f"{table.title} (percentages count each incident once)", style="bold")
-        _print_table(out, table)
-    out.line("")
+        output.line("")
+        output.line(f"{table.title} (percentages count each incident once)", style="bold")
+        _print_table(output, table)
+    output.line("")
     for line in finding.conclusion():
-        out.line(line, style="green" if finding.advice.recommendation else "yellow")
+        output.line(line, style="green" if finding.advice.recommendation else "yellow")
     for caveat in finding.advice.caveats:
-        out.line(f"Note: {caveat.message}")
+        output.line(f"Note: {caveat.message}")
     if finding.change is not None:
-        out.line("")
-        out.line(finding.change.instruction)
+        output.line("")
+        output.line(finding.change.instruction)
         if finding.change.text:
-            out.raw(f"  {safe(finding.change.text)}")
+            output.raw(f"  {safe(finding.change.text)}")
 
 
-def _print_table(out: Output, table: ReportTable) -> None:
-    head = [name.upper() for name in table.head]
-    out.table(head, table.rows, right=head[1:])
+def _print_table(output: Output, table: ReportTable) -> None:
+    headers = [name.upper() for name in table.head]
+    output.table(headers, table.rows, right=headers[1:])

@@ -33,18 +33,20 @@ def verify(session: CliSession, repair_clock: Repair = False, reason: WhyNot = N
     Reads the whole ledger and is safe while workers run. Lists any inconsistencies and exits with 1 if there are some.
     """
     operations = session.app().operations
-    out = session.out
+    output = session.out
     if repair_clock:
-        done = operations.repair_clock(actor=session.actor, reason=reason)
-        ahead = span(done.before_at - done.after_at)
-        out.note(f"ledger time was {ahead} ahead and has been reset" if done.repaired else "ledger time was not ahead")
-    with out.progress("verifying") as progress:
+        repair = operations.repair_clock(actor=session.actor, reason=reason)
+        ahead = span(repair.before_at - repair.after_at)
+        output.note(
+            f"ledger time was {ahead} ahead and has been reset" if repair.repaired else "ledger time was not ahead"
+        )
+    with output.progress("verifying") as progress:
         report = operations.verify(progress)
     session.status = 0 if report.ok else 1
-    if not out.is_table:
-        out.document({**report.as_dict(), "ok": report.ok})
+    if not output.is_table:
+        output.document({**report.as_dict(), "ok": report.ok})
         return session.status
-    print_report(out, report)
+    print_report(output, report)
     return session.status
 
 
@@ -56,6 +58,6 @@ def print_report(out: Output, report: IntegrityReport) -> None:
     out.line(f"{plural(report.total, 'problem')} in {plural(report.checked, 'delivery')}", style="bold red")
     rows = [(problem.rule, problem.delivery or "-", problem.message) for problem in report.problems]
     out.table(("RULE", "DELIVERY", "WHAT CONTRADICTS WHAT"), rows)
-    more = report.total - len(report.problems)
-    if more > 0:
-        out.note(f"and {plural(more, 'more problem')}")
+    hidden_count = report.total - len(report.problems)
+    if hidden_count > 0:
+        out.note(f"and {plural(hidden_count, 'more problem')}")

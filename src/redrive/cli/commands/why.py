@@ -20,7 +20,7 @@ from redrive.ledger.stats.fairness import FleetStatistics, LimitStatistics
 if TYPE_CHECKING:
     from redrive.insight.why import StatusExplanation
 
-_SHOWN = 20
+_MAX_SHOWN = 20
 Target = Annotated[
     str | None,
     typer.Argument(help="Delivery ID, destination, queue or tenant (default: all deliveries)", metavar="TARGET"),
@@ -81,39 +81,39 @@ def why(
         from redrive.bridge.why import why_with_queues
 
         app = session.app()
-        because = why_with_queues(
+        explanation = why_with_queues(
             app.ledger, app.queues, target, destination=destination, handler=handler, actor=session.actor
         )
     else:
-        because = session.backend().insight.why(
+        explanation = session.backend().insight.why(
             target, destination=destination, tenant=tenant, handler=handler, credential=credential
         )
     if not session.out.is_table:
-        session.out.document(_document(because))
+        session.out.document(_to_document(explanation))
         return 0
-    out = session.out
-    out.line(because.text, style="bold")
-    for reason in because.also:
-        out.line(f"also: {reason.text}")
-    if because.load is not None and because.goes_on:
-        load = because.load
-        out.note(
+    output = session.out
+    output.line(explanation.text, style="bold")
+    for reason in explanation.also:
+        output.line(f"also: {reason.text}")
+    if explanation.load is not None and explanation.goes_on:
+        load = explanation.load
+        output.note(
             f"load: attempts arrive at {capacity.rate_text(load.offered_per_second)}, {capacity.ceiling(load)}; "
             f"{capacity.drains(load)}"
         )
-    if because.delivery is not None:
-        out.note(f"full history: redrive delivery timeline {because.delivery}")
+    if explanation.delivery is not None:
+        output.note(f"full history: redrive delivery timeline {explanation.delivery}")
     return 0
 
 
-def _document(because: StatusExplanation) -> dict[str, Any]:
-    shown = because.as_dict()
-    remedies = shown.pop("remedies")
-    if because.load is not None:
-        shown["load"]["remedies"] = remedies
-        if not because.goes_on:
-            shown["load"]["drain_us"] = None
-    return shown
+def _to_document(explanation: StatusExplanation) -> dict[str, Any]:
+    document = explanation.as_dict()
+    remedies = document.pop("remedies")
+    if explanation.load is not None:
+        document["load"]["remedies"] = remedies
+        if not explanation.goes_on:
+            document["load"]["drain_us"] = None
+    return document
 
 
 def figures(session: CliSession, window: Window = "5m") -> int | None:
@@ -122,13 +122,13 @@ def figures(session: CliSession, window: Window = "5m") -> int | None:
     Queue wait (DWELL when piped) is the time from when a delivery is due until its attempt starts. Jain's fairness
     index is 1 when tenants were served in proportion to their weights, and 1/n when only one of n tenants was served.
     """
-    found = session.backend().insight.statistics(duration_us(window, "window"))
+    stats = session.backend().insight.statistics(duration_us(window, "window"))
     if not session.out.is_table:
-        session.out.document(found.as_dict())
+        session.out.document(stats.as_dict())
         return 0
-    out = session.out
-    out.facts(_facts(found))
-    if found.tenants:
+    output = session.out
+    output.facts(_stats_rows(stats))
+    if stats.tenants:
         rows = [
             (
                 figure.tenant,
@@ -138,62 +138,62 @@ def figures(session: CliSession, window: Window = "5m") -> int | None:
                 span(figure.dwell_us),
                 span(figure.dwell_max_us),
             )
-            for figure in found.tenants[:_SHOWN]
+            for figure in stats.tenants[:_MAX_SHOWN]
         ]
-        out.table(("TENANT", "WEIGHT", "SERVED", "RATE", "DWELL", "LONGEST"), rows)
-        if len(found.tenants) > _SHOWN:
-            out.note(f"and {len(found.tenants) - _SHOWN:,} tenants that waited less: -o json has them all")
-    if found.gates:
+        output.table(("TENANT", "WEIGHT", "SERVED", "RATE", "DWELL", "LONGEST"), rows)
+        if len(stats.tenants) > _MAX_SHOWN:
+            output.note(f"and {len(stats.tenants) - _MAX_SHOWN:,} tenants that waited less: -o json has them all")
+    if stats.gates:
         names = session.operations.destination_names()
-        shown = [_gate(figure, names) for figure in found.gates]
-        out.table(("GATE", "RATE", "USED IN WINDOW", "TOKENS USED NOW", "PLACES USED NOW"), shown)
+        gate_rows = [_gate_row(figure, names) for figure in stats.gates]
+        output.table(("GATE", "RATE", "USED IN WINDOW", "TOKENS USED NOW", "PLACES USED NOW"), gate_rows)
     return 0
 
 
-def _facts(found: FleetStatistics) -> list[tuple[str, str]]:
-    def index(value: float | None) -> str:
+def _stats_rows(stats: FleetStatistics) -> list[tuple[str, str]]:
+    def format_index(value: float | None) -> str:
         return "-" if value is None else f"{value:.3f}"
 
-    def share(value: float | None) -> str:
+    def format_share(value: float | None) -> str:
         return "-" if value is None else f"{value:.1%}"
 
-    dwell = "-"
-    if found.dwell_us is not None and found.dwell_max_us is not None:
-        dwell = f"{span(found.dwell_us)} on average, {span(found.dwell_max_us)} at most"
-    waiting = f"{plural(found.waiting_tenants, 'tenant')} with work due"
-    if found.kept_back_tenants:
-        waiting += f", {found.kept_back_tenants:,} more paused or throttled"
-    each = "" if found.attempt_us is None else f", {span(found.attempt_us)} each"
-    wait = "-" if found.lock_wait_us is None else f"{span(round(found.lock_wait_us))} for each claim"
+    queue_wait = "-"
+    if stats.dwell_us is not None and stats.dwell_max_us is not None:
+        queue_wait = f"{span(stats.dwell_us)} on average, {span(stats.dwell_max_us)} at most"
+    waiting = f"{plural(stats.waiting_tenants, 'tenant')} with work due"
+    if stats.kept_back_tenants:
+        waiting += f", {stats.kept_back_tenants:,} more paused or throttled"
+    per_attempt = "" if stats.attempt_us is None else f", {span(stats.attempt_us)} each"
+    lock_wait = "-" if stats.lock_wait_us is None else f"{span(round(stats.lock_wait_us))} for each claim"
     return [
-        ("since", f"{utc(found.since_at)} ({ago(found.since_at, found.now_at)})"),
-        ("served", f"{found.served:,}, to {plural(len(found.tenants), 'tenant')}"),
-        ("queue wait", dwell),
+        ("since", f"{utc(stats.since_at)} ({ago(stats.since_at, stats.now_at)})"),
+        ("served", f"{stats.served:,}, to {plural(len(stats.tenants), 'tenant')}"),
+        ("queue wait", queue_wait),
         (
             "Jain's index",
-            f"{index(found.jain)} among tenants that had work, {index(found.jain_waiting)} among those waiting now",
+            f"{format_index(stats.jain)} among tenants that had work, {format_index(stats.jain_waiting)} among those waiting now",
         ),
         ("waiting", waiting),
-        ("claims", f"{found.claims:,}, {share(found.empty_share)} of them found no work"),
-        ("limit lock wait", wait),
-        ("attempts", f"{found.attempts:,}{each}"),
+        ("claims", f"{stats.claims:,}, {format_share(stats.empty_share)} of them found no work"),
+        ("limit lock wait", lock_wait),
+        ("attempts", f"{stats.attempts:,}{per_attempt}"),
         (
             "slots",
-            f"{found.slots:,} on {plural(found.workers, 'worker')}, {share(found.slots_used)} utilization",
+            f"{stats.slots:,} on {plural(stats.workers, 'worker')}, {format_share(stats.slots_used)} utilization",
         ),
     ]
 
 
-def _gate(figure: LimitStatistics, names: Mapping[str, str]) -> tuple[str, ...]:
+def _gate_row(figure: LimitStatistics, names: Mapping[str, str]) -> tuple[str, ...]:
     used = "-" if figure.rate_used is None else f"{figure.rate_used:.0%}"
     tokens = "-"
     if figure.tokens is not None and figure.burst is not None:
         tokens = f"{figure.burst - figure.tokens} of {figure.burst}"
-    places = "-" if figure.concurrency is None else f"{figure.in_use} of {figure.concurrency}"
+    concurrency = "-" if figure.concurrency is None else f"{figure.in_use} of {figure.concurrency}"
     return (
         gate_text(figure.kind, figure.name, names),
         figure.rate or "-",
         used if figure.rate else "-",
         tokens,
-        places,
+        concurrency,
     )

@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     from redrive.app import Redrive
     from redrive.runtime.backlog import BurstResult
 
-_SELECTION: Final = ("handler", "exclude_handler")
-_WORKER: Final = (
+_HANDLER_SETTINGS: Final = ("handler", "exclude_handler")
+_WORKER_SETTINGS: Final = (
     "app_version",
     "mechanism",
     "slots",
@@ -43,9 +43,9 @@ _WORKER: Final = (
     "allow_http",
     "retention",
     "log_format",
-    *_SELECTION,
+    *_HANDLER_SETTINGS,
 )
-_SERVER: Final = ("console", "public_url", "trusted_proxies", "sign_in_link")
+_SERVER_SETTINGS: Final = ("console", "public_url", "trusted_proxies", "sign_in_link")
 UntilIdle = Annotated[
     bool, typer.Option("--until-idle", help="Exit when no work remains, after waiting for scheduled retries")
 ]
@@ -66,14 +66,14 @@ ParentPipe = Annotated[int | None, typer.Option("--parent-pipe", hidden=True)]
 
 def register(app: typer.Typer) -> None:
     """Add this module's commands to the top-level ``redrive`` command group."""
-    command(app, "up", settings=(*_WORKER, *_SERVER))(up)
+    command(app, "up", settings=(*_WORKER_SETTINGS, *_SERVER_SETTINGS))(up)
     group = typer.Typer()
-    default(group, settings=(*_WORKER, "processes"))(worker)
+    default(group, settings=(*_WORKER_SETTINGS, "processes"))(worker)
     command(group, "list")(list_)
     app.add_typer(group, name="worker")
-    command(app, "relay", settings=("mechanism", "slots", "lease", "reap", "retention", "log_format", *_SELECTION))(
-        relay
-    )
+    command(
+        app, "relay", settings=("mechanism", "slots", "lease", "reap", "retention", "log_format", *_HANDLER_SETTINGS)
+    )(relay)
 
 
 def up(
@@ -90,9 +90,11 @@ def up(
     session.out.log_as(session.settings.log_format)
     if reload:
         return _reload(session, "up", exits=until_idle)
-    _stop_with(session, reloader_pipe)
+    _drain_on_parent_exit(session, reloader_pipe)
     with session.out.attempts_told():
-        return _work(session, "up", until_idle, beside=contextlib.nullcontext() if until_idle else served(session))
+        return _run_worker(
+            session, "up", until_idle, server_context=contextlib.nullcontext() if until_idle else served(session)
+        )
 
 
 def worker(
@@ -120,19 +122,19 @@ def worker(
     if linger is not None and not burst:
         raise InvalidInput("--linger requires --burst", param="linger", hint="add --burst, or remove --linger")
     session.out.log_as(session.settings.log_format)
-    stays = None if not burst else duration_us("0" if linger is None else linger, "linger") / 1e6
+    linger_s = None if not burst else duration_us("0" if linger is None else linger, "linger") / 1e6
     if reload:
         return _reload(session, "worker", exits=until_idle or burst)
-    _stop_with(session, reloader_pipe if parent_pipe is None else parent_pipe)
+    _drain_on_parent_exit(session, reloader_pipe if parent_pipe is None else parent_pipe)
     if parent_pipe is not None:
         if solo:
             from redrive.runtime.isolation import be_a_child
 
             be_a_child()
-        return _work(session, "worker", until_idle, stays, announce=False, solo=parent_pipe if solo else None)
+        return _run_worker(session, "worker", until_idle, linger_s, announce=False, solo=parent_pipe if solo else None)
     if session.settings.processes == 1:
-        return _work(session, "worker", until_idle, stays)
-    return _supervise(session, until_idle, stays)
+        return _run_worker(session, "worker", until_idle, linger_s)
+    return _supervise(session, until_idle, linger_s)
 
 
 def relay(session: CliSession) -> int | None:
@@ -154,7 +156,7 @@ def relay(session: CliSession) -> int | None:
     return 0
 
 
-def _stop_with(session: CliSession, pipe: int | None) -> None:
+def _drain_on_parent_exit(session: CliSession, pipe: int | None) -> None:
     """Drain when the parent closes ``pipe``. The drain time is read lazily, after the application is imported."""
     from redrive.runtime.supervisor import stop_with_parent
 
@@ -176,24 +178,26 @@ def _application_logs(session: CliSession, app: Redrive) -> contextlib.AbstractC
     from redrive.cli.app_logs import application_logs
     from redrive.worker.error_details import package_of
 
-    home = (session.settings.app or "").partition(":")[0].partition(".")[0]
-    return application_logs(session.out, [home, *(package_of(job.function) for job in app.job_handlers.values())])
+    app_package = (session.settings.app or "").partition(":")[0].partition(".")[0]
+    return application_logs(
+        session.out, [app_package, *(package_of(job.function) for job in app.job_handlers.values())]
+    )
 
 
-def _work(
+def _run_worker(
     session: CliSession,
-    what: str,
+    command_name: str,
     until_idle: bool,
     linger_s: float | None = None,
     *,
     announce: bool = True,
     solo: int | None = None,
-    beside: contextlib.AbstractContextManager[None] | None = None,
+    server_context: contextlib.AbstractContextManager[None] | None = None,
 ) -> int:
     app = session.app(handlers=True)
     app.ledger  # noqa: B018 - open it now, to fail before the startup message
     if announce:
-        session.out.note(f"redrive {what}: {_summary(session, app)}")
+        session.out.note(f"redrive {command_name}: {_startup_summary(session, app)}")
     from redrive.runtime.runner import run
 
     command = None
@@ -201,8 +205,8 @@ def _work(
         from redrive.runtime.isolation import BURST_IDLE_S
 
         command = [*child_arguments(session, False, None if linger_s is None else BURST_IDLE_S), "--solo"]
-    with _application_logs(session, app), beside or contextlib.nullcontext():
-        rest = run(
+    with _application_logs(session, app), server_context or contextlib.nullcontext():
+        burst_result = run(
             app,
             until_idle=until_idle,
             burst=linger_s is not None,
@@ -213,49 +217,58 @@ def _work(
             supervised=not announce,
         )
     if announce:
-        session.out.note(_exit_reason(session, app, rest, until_idle))
+        session.out.note(_exit_reason(session, app, burst_result, until_idle))
         if linger_s is not None:
-            _print_burst_result(session, rest)
+            _print_burst_result(session, burst_result)
     return 0
 
 
-def _print_burst_result(session: CliSession, rest: BurstResult | None) -> None:
+def _print_burst_result(session: CliSession, burst_result: BurstResult | None) -> None:
     """Print what is still pending when ``worker --burst`` exits, and when the next delivery is due.
 
-    ``rest`` is None if the worker was interrupted.
+    ``burst_result`` is None if the worker was interrupted.
     """
     if not session.out.is_table:
-        unknown = dict.fromkeys(("next_due_at", "next_due_us", "due_elsewhere", "kept_back"))
-        shown = unknown if rest is None else rest.as_dict()
-        session.out.raw(json.dumps({"spent": rest is not None, **shown}))
-    elif rest is not None:
-        nothing = (
-            "no pending deliveries for this worker's handlers" if rest.due_elsewhere.count else "no pending deliveries"
+        empty_result = dict.fromkeys(("next_due_at", "next_due_us", "due_elsewhere", "kept_back"))
+        document = empty_result if burst_result is None else burst_result.as_dict()
+        session.out.raw(json.dumps({"spent": burst_result is not None, **document}))
+    elif burst_result is not None:
+        idle_text = (
+            "no pending deliveries for this worker's handlers"
+            if burst_result.due_elsewhere.count
+            else "no pending deliveries"
         )
-        kept = ""
-        if rest.kept_back.count:
-            kept, nothing = f"{rest.kept_back} due but paused or throttled; ", "nothing is scheduled for later"
-        session.out.line(kept + next_due(rest.next_due_at, rest.next_due_us, nothing))
+        throttled_text = ""
+        if burst_result.kept_back.count:
+            throttled_text, idle_text = (
+                f"{burst_result.kept_back} due but paused or throttled; ",
+                "nothing is scheduled for later",
+            )
+        session.out.line(throttled_text + next_due(burst_result.next_due_at, burst_result.next_due_us, idle_text))
 
 
-def _exit_reason(session: CliSession, app: Redrive, rest: BurstResult | None, until_idle: bool) -> str:
+def _exit_reason(session: CliSession, app: Redrive, burst_result: BurstResult | None, until_idle: bool) -> str:
     """Describe why the worker exited, and any due deliveries that are blocked or need another worker."""
     from redrive.runtime.backlog import due_elsewhere, is_idle
 
-    if rest is None and not (until_idle and is_idle(app)):
+    if burst_result is None and not (until_idle and is_idle(app)):
         return "drained and stopped"
-    if rest is not None and rest.kept_back.count:
-        return f"nothing can start: {rest.kept_back} due but paused or throttled (see redrive why)"
-    elsewhere = due_elsewhere(app) if rest is None else rest.due_elsewhere
-    if elsewhere.count:
+    if burst_result is not None and burst_result.kept_back.count:
+        return f"nothing can start: {burst_result.kept_back} due but paused or throttled (see redrive why)"
+    other_due = due_elsewhere(app) if burst_result is None else burst_result.due_elsewhere
+    if other_due.count:
         return (
-            f"nothing that this worker executes is {'left to do' if until_idle else 'due'} ({elsewhere} due for "
+            f"nothing that this worker executes is {'left to do' if until_idle else 'due'} ({other_due} due for "
             "handlers that it does not have: redrive envelope list)"
         )
-    done = "nothing is left to do" if until_idle else "nothing is due"
-    live = app.ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))
-    releasing = next((redrive for redrive, state in live if state == "releasing"), None)
-    return done if releasing is None else f"{done}, but a replay is still running: redrive release watch {releasing}"
+    idle_text = "nothing is left to do" if until_idle else "nothing is due"
+    live_replays = app.ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))
+    running_replay = next((redrive for redrive, state in live_replays if state == "releasing"), None)
+    return (
+        idle_text
+        if running_replay is None
+        else f"{idle_text}, but a replay is still running: redrive release watch {running_replay}"
+    )
 
 
 def next_due(at: int | None, us: int | None, nothing: str = "no pending deliveries") -> str:
@@ -264,21 +277,23 @@ def next_due(at: int | None, us: int | None, nothing: str = "no pending deliveri
         return nothing
     now = at - us
     day, clock = utc(at).split(" ")
-    shown = clock if day == utc(now).split(" ")[0] else f"{day} {clock}"
-    return f"next due at {shown}, {ago(at, now)}"
+    time_text = clock if day == utc(now).split(" ")[0] else f"{day} {clock}"
+    return f"next due at {time_text}, {ago(at, now)}"
 
 
-def _summary(session: CliSession, app: Redrive) -> str:
+def _startup_summary(session: CliSession, app: Redrive) -> str:
     from redrive.runtime.selection import select_handlers
 
     handlers = ", ".join(select_handlers(app))
     settings = app.worker_settings
     destinations = app.destinations.list()
-    held = sum(not found.enabled for found in destinations)
-    places = plural(len(destinations), "destination") + (f" ({held} disabled)" if held else "")
+    disabled_count = sum(not destination.enabled for destination in destinations)
+    destinations_text = plural(len(destinations), "destination") + (
+        f" ({disabled_count} disabled)" if disabled_count else ""
+    )
     broker = "" if app.mechanism == DATABASE else f", mechanism {redacted(app.mechanism)}"
     return (
-        f"{opening.where(app.url)} ({app.environment}), handlers {handlers}, {places}, "
+        f"{opening.where(app.url)} ({app.environment}), handlers {handlers}, {destinations_text}, "
         f"{plural(settings.slots, 'slot')}, lease {settings.lease_s:g} s{broker}; Ctrl-C drains"
     )
 
@@ -292,22 +307,22 @@ def _supervise(session: CliSession, until_idle: bool, linger_s: float | None) ->
     if app.mechanism != DATABASE:
         TicketBroker(app.mechanism, app.environment)  # likewise for a missing client library
     count = session.settings.processes
-    session.out.note(f"redrive worker: {count} processes, each: {_summary(session, app)}")
-    drain = app.worker_settings.drain_s
+    session.out.note(f"redrive worker: {count} processes, each: {_startup_summary(session, app)}")
+    drain_s = app.worker_settings.drain_s
     app.close()
     arguments = child_arguments(session, until_idle, linger_s)
     supervisor = Supervisor(
         lambda fd: [*arguments, "--parent-pipe", str(fd)],
         count,
-        drain_s=drain,
+        drain_s=drain_s,
         until_idle=until_idle or linger_s is not None,
         report=session.out.tell,
     )
     status = supervisor.run()
     if linger_s is not None and status == 0:
-        from redrive.runtime.backlog import next_due as ask
+        from redrive.runtime.backlog import next_due as query_next_due
 
-        _print_burst_result(session, None if supervisor.was_stopped else ask(app))
+        _print_burst_result(session, None if supervisor.was_stopped else query_next_due(app))
     return status
 
 
@@ -316,7 +331,7 @@ def child_arguments(session: CliSession, until_idle: bool, linger_s: float | Non
     mode = ["--until-idle"] if until_idle else []
     if linger_s is not None:
         mode += ["--burst", "--linger", f"{linger_s:.6f}"]
-    return _command_line(session, "worker", "--processes", "1", mode=mode, omit=("processes", *_SERVER))
+    return _command_line(session, "worker", "--processes", "1", mode=mode, omit=("processes", *_SERVER_SETTINGS))
 
 
 def _command_line(session: CliSession, *words: str, mode: Iterable[str] = (), omit: tuple[str, ...] = ()) -> list[str]:
@@ -348,11 +363,11 @@ def list_(session: CliSession) -> int | None:
 
     A worker is silent after three missed heartbeats, and stale after two minutes without one.
     """
-    found = session.operations.workers()
+    workers = session.operations.workers()
     if not session.out.is_table:
-        session.out.records(worker.as_dict() for worker in found)
+        session.out.records(worker.as_dict() for worker in workers)
         return 0
-    if not found:
+    if not workers:
         session.out.note("no worker is running; start one: redrive worker")
         return 0
     now = session.now()
@@ -367,10 +382,10 @@ def list_(session: CliSession) -> int | None:
             when(worker.seen_at, now),
             f"{worker.leases:,}",
         )
-        for worker in found
+        for worker in workers
     ]
-    head = ("WORKER", "STATE", "WHERE", "VERSION", "HANDLERS", "STARTED", "SEEN", "LEASES")
-    session.out.table(head, rows, right=("LEASES",))
+    headers = ("WORKER", "STATE", "WHERE", "VERSION", "HANDLERS", "STARTED", "SEEN", "LEASES")
+    session.out.table(headers, rows, right=("LEASES",))
     return 0
 
 
@@ -379,4 +394,6 @@ def decoding(routes: Iterable[tuple[str, int]]) -> str:
     by_handler: dict[str, list[int]] = {}
     for handler, version in routes:
         by_handler.setdefault(handler, []).append(version)
-    return ", ".join(f"{name} {' '.join(f'v{v}' for v in sorted(by_handler[name]))}" for name in sorted(by_handler))
+    return ", ".join(
+        f"{name} {' '.join(f'v{number}' for number in sorted(by_handler[name]))}" for name in sorted(by_handler)
+    )

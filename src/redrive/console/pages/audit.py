@@ -7,7 +7,7 @@ from typing import Final
 
 from starlette.responses import Response, StreamingResponse
 
-from redrive.console import filters as choosing
+from redrive.console import filters
 from redrive.console.filters import WINDOWS
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, permit
@@ -28,7 +28,7 @@ ACTIONS: Final = {
 SOURCES: Final = ("console", "cli", "api", "library")
 
 
-_REDRIVES: Final = {
+_REPLAY_VERBS: Final = {
     "plan": "planned",
     "approve": "approved",
     "reject": "rejected",
@@ -45,23 +45,23 @@ _REDRIVES: Final = {
 def did(one: AuditChange) -> str:
     """Describe an audited action without its target ID, which is displayed separately."""
     noun, _, verb = one.entry.action.partition(".")
-    if noun == "redrive" and verb in _REDRIVES:
-        return f"{_REDRIVES[verb]} a replay"
+    if noun == "redrive" and verb in _REPLAY_VERBS:
+        return f"{_REPLAY_VERBS[verb]} a replay"
     return one.did.replace(one.entry.target, "").strip() if one.entry.target[3:4] == "_" else one.did
 
 
-def _persons(count: int) -> str:
+def _format_people(count: int) -> str:
     return {0: "the system", 1: "1 person"}.get(count, f"{count:,} people")
 
 
-def _filter(visit: UserContext) -> AuditFilter:
+def _audit_filter(visit: UserContext) -> AuditFilter:
     permit(visit.actor, Role.VIEWER, "view the audit log", None)
     return AuditFilter(
         text=visit.given("q"),
         action=visit.given("action"),
         source=visit.given("source"),
-        since=choosing.past(visit, "since", visit.now),
-        until=choosing.past(visit, "until", visit.now),
+        since=filters.past(visit, "since", visit.now),
+        until=filters.past(visit, "until", visit.now),
     )
 
 
@@ -69,11 +69,11 @@ def listed(visit: UserContext) -> Response:
     """List audit entries, newest first."""
     names = ("q", "action", "source", "since", "until")
     query = {name: text for name in names if (text := visit.given(name)) is not None}
-    if (ends := choosing.between(visit)) is not None:
-        return visit.go("/audit", **{**query, **ends})
-    page = visit.app.audit.list(_filter(visit), after=visit.given("after"), limit=50)
+    if (time_range := filters.between(visit)) is not None:
+        return visit.go("/audit", **{**query, **time_range})
+    page = visit.app.audit.list(_audit_filter(visit), after=visit.given("after"), limit=50)
     changes, people = visit.app.audit.recent_activity(visit.now - visit.now % DAY)
-    title = f"{changes} change{'' if str(changes) == '1' else 's'} since midnight, by {_persons(people)}"
+    title = f"{changes} change{'' if str(changes) == '1' else 's'} since midnight, by {_format_people(people)}"
     if not changes.count:
         title = "No changes since midnight"
     return visit.page(
@@ -94,10 +94,10 @@ def listed(visit: UserContext) -> Response:
 
 def download(visit: UserContext) -> Response:
     """Stream the matching entries as CSV, oldest first, with their stored values."""
-    entries = visit.app.audit.export(_filter(visit))
+    entries = visit.app.audit.export(_audit_filter(visit))
 
     def lines() -> Iterator[str]:
         yield from csv_lines(entries)
 
-    named = {"content-disposition": 'attachment; filename="audit.csv"'}
-    return StreamingResponse(lines(), media_type="text/csv; charset=utf-8", headers=named)
+    headers = {"content-disposition": 'attachment; filename="audit.csv"'}
+    return StreamingResponse(lines(), media_type="text/csv; charset=utf-8", headers=headers)

@@ -24,7 +24,7 @@ from redrive.recovery.bulk_selection import Deliveries
 from redrive.recovery.dead_letters import DiscardPreview
 from redrive.recovery.preview import Selection
 
-_PREVIEWS: Final = {
+_PREVIEW_PATHS: Final = {
     "retry": "/bulk/retry",
     "cancel": "/bulk/cancel",
     "discard": "/bulk/discard",
@@ -36,11 +36,11 @@ _PAGE_SIZE: Final = 500
 def choose(visit: UserContext) -> Response:
     """Redirect the list's form to the preview of the chosen action."""
     action, ids = visit.given("action"), visit.request.query_params.getlist("row")
-    matching = visit.given("apply") == "matching"
-    if action not in _PREVIEWS or not (ids or matching):
-        return _page(visit, "empty")
-    if not matching:
-        return visit.go(_PREVIEWS[action], delivery=",".join(ids))
+    all_matching = visit.given("apply") == "matching"
+    if action not in _PREVIEW_PATHS or not (ids or all_matching):
+        return _render_page(visit, "empty")
+    if not all_matching:
+        return visit.go(_PREVIEW_PATHS[action], delivery=",".join(ids))
     query = filters.query(visit) | filters.absolute_times(filters.dead_filter(visit))
     if visit.given("state") != "dead":  # other tabs filter by acceptance time, so the action must too
         for bound, narrower in (("since", max), ("until", min)):
@@ -50,54 +50,54 @@ def choose(visit: UserContext) -> Response:
         query.setdefault("until", iso(visit.now + 1))
     elif action != "replay":
         query["state"] = visit.given("state") or "waiting"
-    return visit.go(_PREVIEWS[action], **query)
+    return visit.go(_PREVIEW_PATHS[action], **query)
 
 
-def _query(visit: UserContext) -> dict[str, str]:
+def _selection_query(visit: UserContext) -> dict[str, str]:
     """Return the parameters that define the selection."""
     return filters.query(visit) | {name: text for name in ("delivery", "state") if (text := visit.given(name))}
 
 
-def _page(visit: UserContext, action: str, **facts: Any) -> Response:
+def _render_page(visit: UserContext, action: str, **variables: Any) -> Response:
     return visit.page(
         "bulk.html",
         "deliveries",
         "Bulk action",
         state=action,
         action=action,
-        query=_query(visit),
+        query=_selection_query(visit),
         filters=filters.query(visit),
-        **facts,
+        **variables,
     )
 
 
-def _preview(
+def _render_preview(
     visit: UserContext, action: str, load: Callable[[], dict[str, Any]], is_large: Callable[[], bool]
 ) -> Response:
     """Render a preview. A large one is loaded in the background while the page refreshes."""
-    if not _query(visit):
-        return _page(visit, "empty")
+    if not _selection_query(visit):
+        return _render_page(visit, "empty")
     permit(visit.actor, Role.OPERATOR, f"{action} deliveries")
     if visit.given("task") is None:
         if visit.form or not is_large():
-            return _page(visit, action, **load())
-        return visit.go(_PREVIEWS[action], **_query(visit), task=secrets.token_hex(4))
+            return _render_page(visit, action, **load())
+        return visit.go(_PREVIEW_PATHS[action], **_selection_query(visit), task=secrets.token_hex(4))
     actor = visit.actor
     key = (str(actor), actor.role, actor.tenants, actor.event_types, visit.asked)
     task = visit.late.find(key)
     if task is None or task.age_s > GOOD_S:
         task = visit.late.begin([key], load)
-    return _page(visit, action, **task.result()) if task.done else _page(visit, "counting")
+    return _render_page(visit, action, **task.result()) if task.done else _render_page(visit, "counting")
 
 
-def _done(visit: UserContext, state: str, **counts: int | None) -> Response:
+def _redirect_to_list(visit: UserContext, state: str, **counts: int | None) -> Response:
     return visit.go("/deliveries", state=state, **filters.query(visit), **counts)
 
 
 # Unfinished deliveries
 
 
-def _deliveries(visit: UserContext) -> Deliveries:
+def _selected_deliveries(visit: UserContext) -> Deliveries:
     """Build the selection. The Waiting tab includes running deliveries, which can be waiting again at any moment."""
     state = visit.given("state")
     return filters.delivery_ids(visit) or DeliveryFilter(
@@ -108,29 +108,29 @@ def _deliveries(visit: UserContext) -> Deliveries:
     )
 
 
-def _many_deliveries(visit: UserContext) -> bool:
+def _is_large_selection(visit: UserContext) -> bool:
     """Return whether the selection has more than one page of deliveries, or is slow to search."""
-    selection = _deliveries(visit)
+    selection = _selected_deliveries(visit)
     if not isinstance(selection, DeliveryFilter):
         return False
     page = BoundedQueries(visit.app.ledger, visit.actor).deliveries(selection, after=None, limit=min(QUICK, _PAGE_SIZE))
     return page.next is not None
 
 
-def _rate(text: str) -> str | None:
+def _normalize_rate(text: str) -> str | None:
     text = text.strip()
     return f"{text}/s" if text.isdecimal() else text or None
 
 
 def _with_sample(visit: UserContext, report: BulkReport) -> dict[str, Any]:
-    return {"report": report, "sample": [visit.app.operations.show(one) for one in report.sample]}
+    return {"report": report, "sample": [visit.app.operations.show(delivery_id) for delivery_id in report.sample]}
 
 
-def _confirmed(visit: UserContext) -> BulkReport:
+def _confirmed_preview(visit: UserContext) -> BulkReport:
     """Return the time and count of the preview that the form confirms."""
     filters.check_posted(visit)
     at, count = visit.seen.get("at", ""), visit.seen.get("count", "")
-    if not _query(visit) or not all(text.isdecimal() and len(text) < 19 for text in (at, count)):
+    if not _selection_query(visit) or not all(text.isdecimal() and len(text) < 19 for text in (at, count)):
         raise InvalidInput("the form does not identify a preview", hint="review the preview and submit it again")
     return BulkReport(int(at), int(count))
 
@@ -139,83 +139,93 @@ def preview_retry(visit: UserContext) -> Response:
     """Preview an early retry."""
 
     def load() -> dict[str, Any]:
-        return _with_sample(visit, visit.app.bulk.preview_retry(_deliveries(visit), actor=visit.actor))
+        return _with_sample(visit, visit.app.bulk.preview_retry(_selected_deliveries(visit), actor=visit.actor))
 
-    return _preview(visit, "retry", load, lambda: _many_deliveries(visit))
+    return _render_preview(visit, "retry", load, lambda: _is_large_selection(visit))
 
 
 def retry(visit: UserContext) -> Response:
     """Retry the previewed deliveries."""
-    seen, reason, rate = _confirmed(visit), visit.form.get("reason", ""), _rate(visit.form.get("rate", ""))
-    result = visit.app.bulk.retry(_deliveries(visit), reason=reason, rate=rate, actor=visit.actor, seen=seen)
-    return _done(visit, "waiting", retried=result.count, blocked=result.blocked or None)
+    preview, reason, rate = (
+        _confirmed_preview(visit),
+        visit.form.get("reason", ""),
+        _normalize_rate(visit.form.get("rate", "")),
+    )
+    report = visit.app.bulk.retry(
+        _selected_deliveries(visit), reason=reason, rate=rate, actor=visit.actor, seen=preview
+    )
+    return _redirect_to_list(visit, "waiting", retried=report.count, blocked=report.blocked or None)
 
 
 def preview_cancel(visit: UserContext) -> Response:
     """Preview a cancellation."""
 
     def load() -> dict[str, Any]:
-        return _with_sample(visit, visit.app.bulk.preview_cancel(_deliveries(visit), actor=visit.actor))
+        return _with_sample(visit, visit.app.bulk.preview_cancel(_selected_deliveries(visit), actor=visit.actor))
 
-    return _preview(visit, "cancel", load, lambda: _many_deliveries(visit))
+    return _render_preview(visit, "cancel", load, lambda: _is_large_selection(visit))
 
 
 def cancel(visit: UserContext) -> Response:
     """Cancel the previewed deliveries."""
-    seen, reason = _confirmed(visit), visit.form.get("reason", "")
-    result = visit.app.bulk.cancel(_deliveries(visit), reason=reason, actor=visit.actor, seen=seen)
-    return _done(visit, "cancelled", cancelled=result.count - result.running, cancelling=result.running or None)
+    preview, reason = _confirmed_preview(visit), visit.form.get("reason", "")
+    report = visit.app.bulk.cancel(_selected_deliveries(visit), reason=reason, actor=visit.actor, seen=preview)
+    return _redirect_to_list(
+        visit, "cancelled", cancelled=report.count - report.running, cancelling=report.running or None
+    )
 
 
 # Dead letters
 
 
-def _dead_letters(visit: UserContext) -> Selection:
+def _selected_dead_letters(visit: UserContext) -> Selection:
     ids = filters.delivery_ids(visit)
     return Selection(deliveries=ids) if ids else Selection(filters.dead_filter(visit))
 
 
 def preview_discard(visit: UserContext) -> Response:
     """Preview a discard, with its approval if it needs one."""
-    selection = _dead_letters(visit)
+    selection = _selected_dead_letters(visit)
 
     def load() -> dict[str, Any]:
-        seen = visit.app.dead_letters.preview(selection, actor=visit.actor)
+        preview = visit.app.dead_letters.preview(selection, actor=visit.actor)
         return {
-            "seen": replace(seen, numbers=()),
+            "seen": replace(preview, numbers=()),
             "groups": visit.app.operations.dead_letter_counts(selection.filter),
-            "own_approval": is_same_person(visit.actor, seen.approver or ""),
+            "own_approval": is_same_person(visit.actor, preview.approver or ""),
             "may_approve": visit.may(Role.APPROVER),
-            "address": visit.public(visit.href("/bulk/discard", **_query(visit)).removeprefix(visit.base)),
+            "address": visit.public(visit.href("/bulk/discard", **_selection_query(visit)).removeprefix(visit.base)),
         }
 
-    glance = BoundedQueries(visit.app.ledger, visit.actor)
-    return _preview(
-        visit, "discard", load, lambda: glance.count(replace(selection.filter, ambiguous=None)).count > QUICK
+    queries = BoundedQueries(visit.app.ledger, visit.actor)
+    return _render_preview(
+        visit, "discard", load, lambda: queries.count(replace(selection.filter, ambiguous=None)).count > QUICK
     )
 
 
-def _unchanged(visit: UserContext) -> tuple[Selection, DiscardPreview]:
+def _require_unchanged_selection(visit: UserContext) -> tuple[Selection, DiscardPreview]:
     """Return the selected dead letters. Raise :class:`Conflict` unless they are the ones that the page showed."""
     filters.check_posted(visit)
-    selection = _dead_letters(visit)
-    seen = visit.app.dead_letters.preview(selection, actor=visit.actor)
-    if seen.digest != visit.seen.get("digest"):
+    selection = _selected_dead_letters(visit)
+    preview = visit.app.dead_letters.preview(selection, actor=visit.actor)
+    if preview.digest != visit.seen.get("digest"):
         raise Conflict("the selection has changed since the preview", hint="review it and submit again")
-    return selection, seen
+    return selection, preview
 
 
 def discard(visit: UserContext) -> Response:
     """Discard the previewed dead letters."""
-    selection, seen = _unchanged(visit)
+    selection, preview = _require_unchanged_selection(visit)
     reason, applied = visit.form.get("reason", ""), "applied" in visit.form
-    count = visit.app.dead_letters.discard(selection, reason=reason, actor=visit.actor, applied=applied, seen=seen)
-    return _done(visit, "dead", discarded=count)
+    count = visit.app.dead_letters.discard(selection, reason=reason, actor=visit.actor, applied=applied, seen=preview)
+    return _redirect_to_list(visit, "dead", discarded=count)
 
 
 def approve_discard(visit: UserContext) -> Response:
     """Allow another user to discard the previewed dead letters."""
     permit(visit.actor, Role.APPROVER, "approve a discard")
-    selection, seen = _unchanged(visit)
-    visit.app.dead_letters.approve_discard(selection, reason=visit.form.get("reason", ""), actor=visit.actor, seen=seen)
-    return visit.go("/bulk/discard", **_query(visit))
+    selection, preview = _require_unchanged_selection(visit)
+    visit.app.dead_letters.approve_discard(
+        selection, reason=visit.form.get("reason", ""), actor=visit.actor, seen=preview
+    )
+    return visit.go("/bulk/discard", **_selection_query(visit))

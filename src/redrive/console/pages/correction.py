@@ -13,7 +13,7 @@ from redrive.errors import InvalidInput
 from redrive.ledger.records import DeliveryView
 
 
-def _delivery(visit: UserContext) -> DeliveryView:
+def _get_delivery(visit: UserContext) -> DeliveryView:
     view = visit.app.operations.show(visit.request.path_params["id"], actor=visit.actor)
     visit.about(view.tenant)
     return view
@@ -21,27 +21,27 @@ def _delivery(visit: UserContext) -> DeliveryView:
 
 def show(visit: UserContext) -> Response:
     """Render the form. The original payload is loaded only on request, because viewing it is audited."""
-    return visit.page("correction.html", "deliveries", "Correct the payload", view=_delivery(visit))
+    return visit.page("correction.html", "deliveries", "Correct the payload", view=_get_delivery(visit))
 
 
 def submit(visit: UserContext) -> Response:
     """Load the original payload into the form, or enqueue the correction and redirect to the new delivery."""
-    view = _delivery(visit)
+    view = _get_delivery(visit)
     if "load" in visit.form:
-        visit.form = {"payload": _original(visit, view)}
+        visit.form = {"payload": _original_payload(visit, view)}
         return show(visit)
     body = visit.form.get("payload", "").replace("\r\n", "\n").encode()  # browsers submit every line break as CRLF
-    created = visit.app.dead_letters.correct(
+    new_delivery_id = visit.app.dead_letters.correct(
         view.id,
         body if view.event_type else parse_json_bytes(body, unique_keys=True),
         reason=visit.form.get("reason", ""),
         actor=visit.actor,
         doubts_settled="settled" in visit.form,
     )
-    return visit.go(f"/deliveries/{created}")
+    return visit.go(f"/deliveries/{new_delivery_id}")
 
 
-def _original(visit: UserContext, view: DeliveryView) -> str:
+def _original_payload(visit: UserContext, view: DeliveryView) -> str:
     _, body = visit.app.operations.payload(view.id, actor=visit.actor)
     hint = f"run: redrive dead correct {view.id} @FILE --reason ..."
     if len(quote_plus(body)) > MOST_POSTED:

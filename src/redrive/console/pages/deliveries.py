@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from starlette.responses import RedirectResponse, Response
 
-from redrive.console import filters as choosing
+from redrive.console import filters
 from redrive.console.filters import CATEGORIES, DOUBTS, WINDOWS
 from redrive.console.formatting import AMBIGUITIES, DISPOSITIONS, Badge
 from redrive.console.request_context import UserContext
@@ -47,7 +47,7 @@ _ACTIONS: Final = {
     **dict.fromkeys(("due", "held", "running"), ("cancel",)),
 }
 """The bulk actions that each tab offers."""
-_RESULTS: Final = {
+_RESULT_MESSAGES: Final = {
     "retried": "Retry requested: {:,} moved forward.",
     "blocked": "{:,} skipped as paused, held, dead-lettered or waiting for Retry-After.",
     "cancelled": "{:,} cancelled.",
@@ -60,7 +60,7 @@ _MAX_HOLDS: Final = 500
 """Maximum number of deliveries held per request. Each hold gets its own audit entry."""
 _TIME_LIMIT_S: Final = 0.1
 """Time budget, in seconds, for counting the matches with each filter removed."""
-_COUNTED: Final = frozenset({"tenant", "destination", "handler"})
+_COUNTABLE_FILTERS: Final = frozenset({"tenant", "destination", "handler"})
 """Filters for which unfinished deliveries can be counted cheaply."""
 _PREFIXES: Final = {"dlv": "deliveries", "rdr": "redrives", "dst": "destinations"}
 
@@ -116,73 +116,85 @@ class TextSearchResult(NamedTuple):
 
 def search(visit: UserContext) -> Response:
     """List deliveries, or redirect if the search text is an ID or a destination name."""
-    q, state, after = visit.given("q"), visit.given("state") or "all", visit.given("after")
+    search_text, state, after = visit.given("q"), visit.given("state") or "all", visit.given("after")
     if state not in STATES:
         raise InvalidInput(f"state must be one of: {', '.join(STATES)}", param="state")
     after = visit.app.operations.decode_cursor(after)
-    query, dropped, alike = choosing.query(visit), list[FilterSuggestion](), list[tuple[str, str]]()
-    begun = visit.given("more") is not None  # the previous bulk hold reached its limit
-    if (ends := choosing.between(visit)) is not None:
-        return visit.go("/deliveries", q=q, state=visit.given("state"), **{**query, **ends})
-    if q is None:
-        lines, following = _dead(visit, after) if state == "dead" else _others(visit, state, after)
-        counts = _counts(visit, query)
+    query, relaxed_filters, destination_matches = (
+        filters.query(visit),
+        list[FilterSuggestion](),
+        list[tuple[str, str]](),
+    )
+    has_more_to_hold = visit.given("more") is not None  # the previous bulk hold reached its limit
+    if (time_range := filters.between(visit)) is not None:
+        return visit.go("/deliveries", q=search_text, state=visit.given("state"), **{**query, **time_range})
+    if search_text is None:
+        rows, next_cursor = (
+            _list_dead_letters(visit, after) if state == "dead" else _list_deliveries(visit, state, after)
+        )
+        counts = _count_by_state(visit, query)
     else:
-        found = _text_search(visit, q, state)
-        if isinstance(found, Response):
-            return found
-        lines, alike, elsewhere = found
-        following, counts, query["q"] = None, {}, q
-        if elsewhere:
-            dropped = [FilterSuggestion("state", "", "all", query, Count(elsewhere))]
+        search_result = _text_search(visit, search_text, state)
+        if isinstance(search_result, Response):
+            return search_result
+        rows, destination_matches, other_tab_count = search_result
+        next_cursor, counts, query["q"] = None, {}, search_text
+        if other_tab_count:
+            relaxed_filters = [FilterSuggestion("state", "", "all", query, Count(other_tab_count))]
     return visit.page(
         "deliveries.html",
         "deliveries",
         "Deliveries",
-        lines=lines,
+        lines=rows,
         actions=_ACTIONS.get(state, ()),
-        results=_results(visit),
-        next=following,
+        results=_result_messages(visit),
+        next=next_cursor,
         states=STATES,
         chosen=state,
         counts=counts,
         dead=counts.get("dead", NONE),
         timed=bool({"since", "until"} & query.keys()),
         query=query,
-        q=q,
-        held=[one.id for one in lines if one.hold == "operator"],
-        loose=bool(query) and state in ("due", "waiting") and (begun or any(one.hold is None for one in lines)),
-        begun=begun,
-        alike=alike,
-        dropped=dropped if lines or following or q is not None else list(_without(visit, state, query)),
+        q=search_text,
+        held=[row.id for row in rows if row.hold == "operator"],
+        loose=bool(query)
+        and state in ("due", "waiting")
+        and (has_more_to_hold or any(row.hold is None for row in rows)),
+        begun=has_more_to_hold,
+        alike=destination_matches,
+        dropped=relaxed_filters
+        if rows or next_cursor or search_text is not None
+        else list(_relaxed_filter_counts(visit, state, query)),
         windows=WINDOWS,
         doubts=DOUBTS,
-        more_fields=choosing.more_fields(),
+        more_fields=filters.more_fields(),
         categories=CATEGORIES,
         tenants=sorted(visit.actor.tenants or {tenant for tenant, _ in visit.destinations.values()}),
         tenant=visit.tenant,
     )
 
 
-def _results(visit: UserContext) -> list[str]:
-    counts = {name: visit.given(name) or "" for name in _RESULTS}
-    return [_RESULTS[name].format(int(text)) for name, text in counts.items() if text.isdecimal() and len(text) < 19]
+def _result_messages(visit: UserContext) -> list[str]:
+    counts = {name: visit.given(name) or "" for name in _RESULT_MESSAGES}
+    return [
+        _RESULT_MESSAGES[name].format(int(text)) for name, text in counts.items() if text.isdecimal() and len(text) < 19
+    ]
 
 
-def _text_search(visit: UserContext, q: str, state: str) -> TextSearchResult | Response:
+def _text_search(visit: UserContext, search_text: str, state: str) -> TextSearchResult | Response:
     """Search by text. Return a redirect if the text identifies one object or an event type."""
-    if (kind := _PREFIXES.get(q[:3].lower()) if q[3:4] == "_" else None) is not None:
-        return visit.go(f"/{kind}/{q}")
-    alike = _destinations(visit, q, visit.given("state"))
-    if len(alike) == 1:
-        return RedirectResponse(alike[0][1], 303)
-    named = _by_key(visit, q)
-    if not named and not alike and "." in q:  # looks like an event type
+    if (kind := _PREFIXES.get(search_text[:3].lower()) if search_text[3:4] == "_" else None) is not None:
+        return visit.go(f"/{kind}/{search_text}")
+    destination_matches = _find_destinations(visit, search_text, visit.given("state"))
+    if len(destination_matches) == 1:
+        return RedirectResponse(destination_matches[0][1], 303)
+    key_matches = _find_by_key(visit, search_text)
+    if not key_matches and not destination_matches and "." in search_text:  # looks like an event type
         # Default to the last day, because this search scans all deliveries.
-        query = {**choosing.query(visit), "event": q, "since": visit.given("since") or "24h"}
+        query = {**filters.query(visit), "event": search_text, "since": visit.given("since") or "24h"}
         return visit.go("/deliveries", **query, state=visit.given("state"))
-    lines = [_delivery(visit, one) for one in named if _in_tab(visit, one, state)]
-    return TextSearchResult(lines, alike, 0 if lines else len(named))
+    rows = [_delivery_row(visit, delivery) for delivery in key_matches if _in_tab(visit, delivery, state)]
+    return TextSearchResult(rows, destination_matches, 0 if rows else len(key_matches))
 
 
 def hold(visit: UserContext) -> Response:
@@ -190,171 +202,184 @@ def hold(visit: UserContext) -> Response:
 
     At most ``_MAX_HOLDS`` are held. If more remain, the next page offers the button again.
     """
-    choosing.check_posted(visit)
+    filters.check_posted(visit)
     check_reason(visit.form.get("reason", ""))
     state = "due" if visit.given("state") == "due" else "waiting"
-    chosen, glance = replace(_filter(visit, state), held=False), BoundedQueries(visit.app.ledger, visit.actor)
-    found, after = list[str](), None
-    while len(found) < _MAX_HOLDS:
-        page = glance.deliveries(chosen, after=after, limit=_MAX_HOLDS - len(found))
-        found += (one.id for one in page.items)
+    delivery_filter, queries = (
+        replace(_delivery_filter(visit, state), held=False),
+        BoundedQueries(visit.app.ledger, visit.actor),
+    )
+    delivery_ids, after = list[str](), None
+    while len(delivery_ids) < _MAX_HOLDS:
+        page = queries.deliveries(delivery_filter, after=after, limit=_MAX_HOLDS - len(delivery_ids))
+        delivery_ids += (delivery.id for delivery in page.items)
         after = page.next
         if after is None:
             break
-    _each(visit, visit.app.operations.pausing.hold, found)
-    rest = {"state": "waiting"} if after is None else {"state": state, "more": 1}
-    return visit.go("/deliveries", **rest, **choosing.query(visit))
+    _apply_to_each(visit, visit.app.operations.pausing.hold, delivery_ids)
+    params = {"state": "waiting"} if after is None else {"state": state, "more": 1}
+    return visit.go("/deliveries", **params, **filters.query(visit))
 
 
 def release(visit: UserContext) -> Response:
     """Release only the deliveries that the page listed, not any that were held later."""
-    choosing.check_posted(visit)
+    filters.check_posted(visit)
     check_reason(visit.form.get("reason", ""))
-    listed = visit.seen.get("held", "").split()[:_PAGE]
-    own = [visit.app.operations.show(one, actor=visit.actor).id for one in listed]  # checks access to each
-    _each(visit, visit.app.operations.pausing.release, own)
-    return visit.go("/deliveries", state="waiting", **choosing.query(visit))
+    listed_ids = visit.seen.get("held", "").split()[:_PAGE]
+    checked_ids = [
+        visit.app.operations.show(delivery_id, actor=visit.actor).id for delivery_id in listed_ids
+    ]  # checks access to each
+    _apply_to_each(visit, visit.app.operations.pausing.release, checked_ids)
+    return visit.go("/deliveries", state="waiting", **filters.query(visit))
 
 
-def _each(visit: UserContext, do: Callable[..., object], deliveries: Sequence[str]) -> None:
-    for one in deliveries:
+def _apply_to_each(visit: UserContext, operation: Callable[..., object], delivery_ids: Sequence[str]) -> None:
+    for delivery_id in delivery_ids:
         with contextlib.suppress(Conflict):  # already running, finished or changed by another user
-            do(one, reason=visit.form["reason"], actor=visit.actor)
+            operation(delivery_id, reason=visit.form["reason"], actor=visit.actor)
 
 
-def _destinations(visit: UserContext, name: str, state: str | None) -> list[tuple[str, str]]:
+def _find_destinations(visit: UserContext, name: str, state: str | None) -> list[tuple[str, str]]:
     """Find destinations by name, preferring the current tenant's, and return (display name, URL) pairs.
 
     The URL is the destination's page, or its delivery list if a state tab is selected.
     """
-    named = {one: tenant for one, (tenant, called) in visit.destinations.items() if called == name}
-    found = []
-    for one, tenant in ({one: tenant for one, tenant in named.items() if tenant == visit.tenant} or named).items():
-        at = visit.href(f"/destinations/{one}")
+    matches = {dst_id: tenant for dst_id, (tenant, dst_name) in visit.destinations.items() if dst_name == name}
+    links = []
+    for destination_id, tenant in (
+        {dst_id: tenant for dst_id, tenant in matches.items() if tenant == visit.tenant} or matches
+    ).items():
+        url = visit.href(f"/destinations/{destination_id}")
         if state is not None or visit.event_types is not None:
-            whose = None if visit.tenant is None else tenant
-            at = visit.href("/deliveries", destination=one, tenant=whose, state=state)
-        found.append((visit.called(one), at))
-    return found
+            tenant_filter = None if visit.tenant is None else tenant
+            url = visit.href("/deliveries", destination=destination_id, tenant=tenant_filter, state=state)
+        links.append((visit.called(destination_id), url))
+    return links
 
 
-def _counts(visit: UserContext, query: Mapping[str, str]) -> dict[str, Count]:
+def _count_by_state(visit: UserContext, query: Mapping[str, str]) -> dict[str, Count]:
     """Count matches by state.
 
     Unfinished deliveries are counted only for cheap filters and unrestricted users, because a truncated count reveals
     other tenants' volume. Delivered and cancelled deliveries are too numerous to count.
     """
-    glance = BoundedQueries(visit.app.ledger, visit.actor)
-    found = {"dead": glance.count(choosing.dead_filter(visit))}
-    if _COUNTED.issuperset(query) and visit.actor.is_unrestricted:
-        chosen = choosing.dead_filter(visit)
-        live = glance.live(tenant=chosen.tenant, destination=chosen.destination, handler=chosen.handler)
-        found |= {state: count for state, count in live.items() if count.count or not count.more}
-    return found
+    queries = BoundedQueries(visit.app.ledger, visit.actor)
+    counts = {"dead": queries.count(filters.dead_filter(visit))}
+    if _COUNTABLE_FILTERS.issuperset(query) and visit.actor.is_unrestricted:
+        dead_filter = filters.dead_filter(visit)
+        live_counts = queries.live(
+            tenant=dead_filter.tenant, destination=dead_filter.destination, handler=dead_filter.handler
+        )
+        counts |= {state: count for state, count in live_counts.items() if count.count or not count.more}
+    return counts
 
 
-def _without(visit: UserContext, state: str, query: Mapping[str, str]) -> Iterator[FilterSuggestion]:
+def _relaxed_filter_counts(visit: UserContext, state: str, query: Mapping[str, str]) -> Iterator[FilterSuggestion]:
     """Yield the match count with each filter removed, within a time budget.
 
     Restricted users get no counts, because the query time depends on other tenants' volume.
     """
-    ends = time.monotonic() + (_TIME_LIMIT_S if visit.actor.is_unrestricted else 0)
-    glance = BoundedQueries(visit.app.ledger, visit.actor)
+    deadline = time.monotonic() + (_TIME_LIMIT_S if visit.actor.is_unrestricted else 0)
+    queries = BoundedQueries(visit.app.ledger, visit.actor)
 
-    def counted(state: str, name: str | None) -> Count | None:
-        if time.monotonic() >= ends:
+    def count_matches(state: str, name: str | None) -> Count | None:
+        if time.monotonic() >= deadline:
             return None
         if state == "dead":
-            chosen = choosing.dead_filter(visit)
-            return glance.count(chosen if name is None else choosing.without(chosen, name))
-        others = _filter(visit, state)
-        page = glance.deliveries(others if name is None else choosing.without(others, name), after=None, limit=_PAGE)
+            dead_filter = filters.dead_filter(visit)
+            return queries.count(dead_filter if name is None else filters.without(dead_filter, name))
+        tab_filter = _delivery_filter(visit, state)
+        page = queries.deliveries(
+            tab_filter if name is None else filters.without(tab_filter, name), after=None, limit=_PAGE
+        )
         return Count(len(page.items), more=page.next is not None) if page.items or page.next is None else None
 
     if state != "all":
-        yield FilterSuggestion("state", "", "all", query, counted("all", None))
+        yield FilterSuggestion("state", "", "all", query, count_matches("all", None))
     for name, text in query.items():
         if name != "tenant" or visit.actor.tenants is None:
-            rest = {other: value for other, value in query.items() if other != name}
-            yield FilterSuggestion(name, text, state, rest, counted(state, name))
+            remaining_query = {key: value for key, value in query.items() if key != name}
+            yield FilterSuggestion(name, text, state, remaining_query, count_matches(state, name))
 
 
-def _dead(visit: UserContext, after: str | None) -> tuple[Sequence[DeliveryListRow], str | None]:
+def _list_dead_letters(visit: UserContext, after: str | None) -> tuple[Sequence[DeliveryListRow], str | None]:
     """List dead letters with the same filter that is used to count and replay them."""
     page = BoundedQueries(visit.app.ledger, visit.actor).dead_letters(
-        choosing.dead_filter(visit), after=after, limit=_PAGE
+        filters.dead_filter(visit), after=after, limit=_PAGE
     )
-    return [_letter(visit, one) for one in page.items], visit.app.operations.cursor(page.next)
+    return [_dead_letter_row(visit, dead_letter) for dead_letter in page.items], visit.app.operations.cursor(page.next)
 
 
-def _by_key(visit: UserContext, q: str) -> Sequence[DeliveryView]:
+def _find_by_key(visit: UserContext, key: str) -> Sequence[DeliveryView]:
     """Find deliveries in any state by event ID or idempotency key."""
-    return visit.app.operations.find_by_key(q, None if visit.tenant is None else [visit.tenant], actor=visit.actor)
+    return visit.app.operations.find_by_key(key, None if visit.tenant is None else [visit.tenant], actor=visit.actor)
 
 
-def _in_tab(visit: UserContext, one: DeliveryView, state: str) -> bool:
+def _in_tab(visit: UserContext, delivery: DeliveryView, state: str) -> bool:
     """Return whether a delivery belongs in the tab ``state``."""
-    if state in ("due", "held") and (one.hold is not None) is not (state == "held"):
+    if state in ("due", "held") and (delivery.hold is not None) is not (state == "held"):
         return False
-    if state == "due" and one.available_at > visit.now:
+    if state == "due" and delivery.available_at > visit.now:
         return False
-    under = {"dead": (Disposition.DEAD,), **_DISPOSITIONS}.get(state)
-    return under is None or one.disposition in {disposition.label for disposition in under}
+    tab_states = {"dead": (Disposition.DEAD,), **_DISPOSITIONS}.get(state)
+    return tab_states is None or delivery.disposition in {disposition.label for disposition in tab_states}
 
 
-def _others(visit: UserContext, state: str, after: str | None) -> tuple[Sequence[DeliveryListRow], str | None]:
-    page = BoundedQueries(visit.app.ledger, visit.actor).deliveries(_filter(visit, state), after=after, limit=_PAGE)
-    return [_delivery(visit, one) for one in page.items], visit.app.operations.cursor(page.next)
+def _list_deliveries(visit: UserContext, state: str, after: str | None) -> tuple[Sequence[DeliveryListRow], str | None]:
+    page = BoundedQueries(visit.app.ledger, visit.actor).deliveries(
+        _delivery_filter(visit, state), after=after, limit=_PAGE
+    )
+    return [_delivery_row(visit, delivery) for delivery in page.items], visit.app.operations.cursor(page.next)
 
 
-def _filter(visit: UserContext, state: str) -> DeliveryFilter:
+def _delivery_filter(visit: UserContext, state: str) -> DeliveryFilter:
     """Build a delivery filter from the request and the tab ``state``."""
     return DeliveryFilter(
-        **choosing.common(visit),
+        **filters.common(visit),
         dispositions=_DISPOSITIONS.get(state),
         held=True if state == "held" else None,
         due_at=visit.now if state == "due" else None,
     )
 
 
-def _letter(visit: UserContext, one: DeadLetterView) -> DeliveryListRow:
+def _dead_letter_row(visit: UserContext, dead_letter: DeadLetterView) -> DeliveryListRow:
     return DeliveryListRow(
-        id=one.delivery,
+        id=dead_letter.delivery,
         sign=DISPOSITIONS["dead"],
-        tenant=one.tenant,
-        key=one.key,
-        what=one.event_type or one.handler,
-        to=visit.called(one.destination),
-        scope=one.scope,
-        attempts=str(one.attempts),
-        reason=last_result(one),
-        ambiguity=AMBIGUITIES.get(one.ambiguity),
+        tenant=dead_letter.tenant,
+        key=dead_letter.key,
+        what=dead_letter.event_type or dead_letter.handler,
+        to=visit.called(dead_letter.destination),
+        scope=dead_letter.scope,
+        attempts=str(dead_letter.attempts),
+        reason=last_result(dead_letter),
+        ambiguity=AMBIGUITIES.get(dead_letter.ambiguity),
         word="failed",
-        at=one.died_at,
-        listed_at=one.died_at,
+        at=dead_letter.died_at,
+        listed_at=dead_letter.died_at,
     )
 
 
-def _delivery(visit: UserContext, one: DeliveryView) -> DeliveryListRow:
-    held = one.disposition == "waiting" and one.hold is not None
-    word, at = "accepted", one.first_queued_at
-    if one.disposition == "waiting":
-        word, at = ("next" if one.available_at > visit.now else "due"), one.available_at
-    elif one.started_at is not None:
-        word, at = "since", one.started_at
+def _delivery_row(visit: UserContext, delivery: DeliveryView) -> DeliveryListRow:
+    is_held = delivery.disposition == "waiting" and delivery.hold is not None
+    time_label, at = "accepted", delivery.first_queued_at
+    if delivery.disposition == "waiting":
+        time_label, at = ("next" if delivery.available_at > visit.now else "due"), delivery.available_at
+    elif delivery.started_at is not None:
+        time_label, at = "since", delivery.started_at
     return DeliveryListRow(
-        id=one.id,
-        sign=DISPOSITIONS["held" if held else one.disposition],
-        tenant=one.tenant,
-        key=one.event_key or one.key,
-        what=one.event_type or one.handler,
-        to=visit.called(one.destination),
-        scope=one.scope,
-        attempts=f"{one.attempt} of {one.max_attempts}{request_count(one)}",
-        reason=None if one.last_category is None else last_result(one),
-        ambiguity=AMBIGUITIES.get(one.ambiguity),
-        word=word,
+        id=delivery.id,
+        sign=DISPOSITIONS["held" if is_held else delivery.disposition],
+        tenant=delivery.tenant,
+        key=delivery.event_key or delivery.key,
+        what=delivery.event_type or delivery.handler,
+        to=visit.called(delivery.destination),
+        scope=delivery.scope,
+        attempts=f"{delivery.attempt} of {delivery.max_attempts}{request_count(delivery)}",
+        reason=None if delivery.last_category is None else last_result(delivery),
+        ambiguity=AMBIGUITIES.get(delivery.ambiguity),
+        word=time_label,
         at=at,
-        listed_at=one.first_queued_at,
-        hold=one.hold if held else None,
+        listed_at=delivery.first_queued_at,
+        hold=delivery.hold if is_held else None,
     )

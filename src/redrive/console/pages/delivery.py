@@ -25,7 +25,7 @@ _MIN_GAP_US: Final = 60_000_000
 """Minimum time spent as a dead letter that the timeline shows as a gap."""
 _MAX_PAYLOAD: Final = 256 * 1024
 """Maximum bytes of a payload that the console displays."""
-_SIGNS: Final = {
+_ICONS: Final = {
     **dict.fromkeys(("paused", "held"), ("pause", "warn")),
     **dict.fromkeys(("breaker_open", "breaker_half_open"), ("breaker", "warn")),
     **dict.fromkeys(("no_worker", "expired"), ("warn", "warn")),
@@ -63,8 +63,8 @@ class TimelineRow(NamedTuple):
 
 def show(visit: UserContext) -> Response:
     """Render a delivery's page."""
-    operations, number = visit.app.operations, visit.request.path_params["id"]
-    view = operations.show(number, actor=visit.actor)
+    operations, delivery_id = visit.app.operations, visit.request.path_params["id"]
+    view = operations.show(delivery_id, actor=visit.actor)
     visit.about(view.tenant)
     attempts, entries = operations.attempts(view.id), operations.timeline(view.id, actor=visit.actor)
     policy = operations.policy(view.id)
@@ -78,7 +78,7 @@ def show(visit: UserContext) -> Response:
         view=view,
         headline=_headline(explanation, visit.now),
         explanation=explanation,
-        closed=_discarded(entries),
+        closed=_is_discarded(entries),
         may=may(view, policy, repeats),
         policy=policy,
         size=operations.payload_size(view.id),
@@ -96,11 +96,11 @@ def show(visit: UserContext) -> Response:
 
 def _badges(view: DeliveryView, attempts: Sequence[AttemptView], entries: Sequence[TimelineEntry]) -> dict[str, Badge]:
     """Return a badge for each attempt that may have taken effect, by attempt ID."""
-    unsure = set(effect_of(attempts, entries).open)
+    unknown_attempts = set(effect_of(attempts, entries).open)
     return {
-        one.id: AMBIGUITIES[reason if view.ambiguous else Ambiguity.IDEMPOTENT]
-        for one in attempts
-        if (one.generation, one.number) in unsure and (reason := ambiguity_of([as_tried(one)]))
+        attempt.id: AMBIGUITIES[reason if view.ambiguous else Ambiguity.IDEMPOTENT]
+        for attempt in attempts
+        if (attempt.generation, attempt.number) in unknown_attempts and (reason := ambiguity_of([as_tried(attempt)]))
     }
 
 
@@ -115,17 +115,17 @@ def payload(visit: UserContext) -> Response:
 def result(visit: UserContext) -> Response:
     """Show the job's return value. Like :func:`payload`, this is an audited POST."""
     view, _ = _form_target(visit)
-    found = visit.app.operations.result(view.id, actor=visit.actor)
-    text = json.dumps(found.value, ensure_ascii=False)
+    job_result = visit.app.operations.result(view.id, actor=visit.actor)
+    text = json.dumps(job_result.value, ensure_ascii=False)
     return visit.page(
-        "result.html", "deliveries", "Result", view=view, text=text, omitted=found.omitted, limit=_MAX_PAYLOAD
+        "result.html", "deliveries", "Result", view=view, text=text, omitted=job_result.omitted, limit=_MAX_PAYLOAD
     )
 
 
 def download(visit: UserContext) -> Response:
     """Return the delivery and its timeline as JSON, in the API's format."""
     view = visit.app.operations.show(visit.request.path_params["id"], actor=visit.actor)
-    entries = [one.as_dict() for one in visit.app.operations.timeline(view.id, actor=visit.actor)]
+    entries = [entry.as_dict() for entry in visit.app.operations.timeline(view.id, actor=visit.actor)]
     return JSONResponse({**view.as_dict(), "timeline": entries})
 
 
@@ -134,11 +134,11 @@ def may(view: DeliveryView, policy: Policy, repeats: int) -> str:
 
     A policy that retries unknown outcomes does not prove that the receiver deduplicates. Only reported duplicates do.
     """
-    kept = left_out(ReplayEligibility(view.effect, 0), policy)
-    if kept is ExclusionReason.APPLIED:
+    exclusion = left_out(ReplayEligibility(view.effect, 0), policy)
+    if exclusion is ExclusionReason.APPLIED:
         return "no"
-    doubted = view.ambiguous and policy.on_unknown is not OnUnknown.CONFIRM and not repeats
-    return "ask" if doubted or kept is ExclusionReason.IN_DOUBT else "yes"
+    needs_check = view.ambiguous and policy.on_unknown is not OnUnknown.CONFIRM and not repeats
+    return "ask" if needs_check or exclusion is ExclusionReason.IN_DOUBT else "yes"
 
 
 def _form_target(visit: UserContext) -> tuple[DeliveryView, str]:
@@ -171,13 +171,13 @@ def cancel(visit: UserContext) -> Response:
 
 def settle(visit: UserContext) -> Response:
     """Resolve a dead letter: go on to plan a replay, or discard it as already applied or no longer needed."""
-    view, said_ = _form_target(visit)
-    check_reason(said_)
+    view, reason = _form_target(visit)
+    check_reason(reason)
     effect = visit.form.get("effect")
     if effect == "none":
-        return visit.go("/redrives/new", delivery=view.id, settled=1, reason=said_)
-    chosen = Selection(deliveries=(view.id,))
-    visit.app.dead_letters.discard(chosen, reason=said_, actor=visit.actor, applied=effect == "applied")
+        return visit.go("/redrives/new", delivery=view.id, settled=1, reason=reason)
+    selection = Selection(deliveries=(view.id,))
+    visit.app.dead_letters.discard(selection, reason=reason, actor=visit.actor, applied=effect == "applied")
     return visit.go(f"/deliveries/{view.id}")
 
 
@@ -190,30 +190,30 @@ def headline(
 
 def _headline(explanation: Explanation, now: int) -> Headline:
     """Lay out a delivery's explanation as the page's headline."""
-    icon, tone = _SIGNS.get(explanation.code, ("wait", ""))
+    icon, tone = _ICONS.get(explanation.code, ("wait", ""))
     lead = f"{sentence(explanation.state)}. {sentence(explanation.next_step)}."
     return Headline(icon, tone, dated(explanation.summary, now), dated(lead, now))
 
 
 def items(view: DeliveryView, entries: Sequence[TimelineEntry], now: int) -> Iterator[TimelineRow]:
     """Yield a row for each timeline entry, with a heading for each replay and a marker for idle gaps."""
-    died_at: int | None = None
+    dead_lettered_at: int | None = None
     for entry in entries:
-        if died_at is not None and entry.at - died_at > _MIN_GAP_US:
-            yield TimelineRow("gap", lasting(entry.at - died_at), lead="in the dead-letter queue")
-        died_at = entry.at if entry.kind == "dead_letter" else None
+        if dead_lettered_at is not None and entry.at - dead_lettered_at > _MIN_GAP_US:
+            yield TimelineRow("gap", lasting(entry.at - dead_lettered_at), lead="in the dead-letter queue")
+        dead_lettered_at = entry.at if entry.kind == "dead_letter" else None
         if entry.kind in ("accepted", "generation"):
-            number = entry.facts["generation"]
-            yield TimelineRow("gen", lead=f"Replay {number}" if number else "Original delivery")
+            generation = entry.facts["generation"]
+            yield TimelineRow("gen", lead=f"Replay {generation}" if generation else "Original delivery")
         kind = "open" if entry.kind in ("reserved", "leased") else ""
-        icon, tone = _SIGNS.get(entry.facts.get("outcome", entry.kind), ("", ""))
+        icon, tone = _ICONS.get(entry.facts.get("outcome", entry.kind), ("", ""))
         yield TimelineRow(kind, "", entry.at, icon, tone, sentence(dated(entry.text, now)))
     if view.disposition == "waiting" and view.available_at > now:
         text = f"Attempt {view.attempt + 1} of {view.max_attempts} at {clock(view.available_at, now)}"
         yield TimelineRow("ahead", ago(view.available_at, now), view.available_at, "wait", lead=text)
-    elif view.disposition == "dead" and not _discarded(entries):
+    elif view.disposition == "dead" and not _is_discarded(entries):
         yield TimelineRow("ahead", "now", now, lead="In the dead-letter queue until replayed or discarded")
 
 
-def _discarded(entries: Sequence[TimelineEntry]) -> bool:
-    return any(one.kind == "dead_letter" and one.facts["state"] == "discarded" for one in entries)
+def _is_discarded(entries: Sequence[TimelineEntry]) -> bool:
+    return any(entry.kind == "dead_letter" and entry.facts["state"] == "discarded" for entry in entries)

@@ -29,7 +29,7 @@ from redrive.webhooks.privileged_settings import may_set_all
 from redrive.webhooks.url import parse_url
 
 _WINDOW_US: Final = 3 * 3_600_000_000
-_SHOWN: Final = 500
+_MAX_LISTED: Final = 500
 _HISTORY_ROWS: Final = 12
 
 
@@ -54,19 +54,31 @@ class RecoveryPanel(NamedTuple):
 
 def listed(visit: UserContext) -> Response:
     """List destinations, least healthy first."""
-    found = [one for one in Overview(visit.app.ledger).destinations(tenant=visit.tenant) if one.destination]
-    bad = sum(one.does >= HealthLevel.BREAKER for one in found)
-    back = sum(0 < one.does < HealthLevel.BREAKER for one in found)
-    parts = [f"{bad} of {plural(len(found), 'destination')} {'is' if bad == 1 else 'are'} failing"] if bad else []
-    of = "" if parts else f" of {plural(len(found), 'destination')}"
-    parts += [f"{back}{of} {'is' if back == 1 else 'are'} blocked"] if back else []
+    destinations = [
+        health for health in Overview(visit.app.ledger).destinations(tenant=visit.tenant) if health.destination
+    ]
+    failing_count = sum(health.does >= HealthLevel.BREAKER for health in destinations)
+    blocked_count = sum(0 < health.does < HealthLevel.BREAKER for health in destinations)
+    parts = (
+        [
+            f"{failing_count} of {plural(len(destinations), 'destination')} {'is' if failing_count == 1 else 'are'} failing"
+        ]
+        if failing_count
+        else []
+    )
+    total_text = "" if parts else f" of {plural(len(destinations), 'destination')}"
+    parts += [f"{blocked_count}{total_text} {'is' if blocked_count == 1 else 'are'} blocked"] if blocked_count else []
     return visit.page(
         "destinations.html",
         "destinations",
         "Destinations",
-        found=found[:_SHOWN],
-        total=len(found),
-        title_text=", ".join(parts) if parts else "All destinations are healthy" if found else "No destinations yet",
+        found=destinations[:_MAX_LISTED],
+        total=len(destinations),
+        title_text=", ".join(parts)
+        if parts
+        else "All destinations are healthy"
+        if destinations
+        else "No destinations yet",
         sign=sign,
         link=link,
         why=why,
@@ -78,75 +90,79 @@ def why(one: DestinationSummary) -> str:
     return one.why or reason(one) if one.does else ""
 
 
-def _id(visit: UserContext) -> str:
+def _destination_id(visit: UserContext) -> str:
     return str(visit.request.path_params["id"])
 
 
-def _standing(visit: UserContext) -> DestinationSummary:
+def _get_health(visit: UserContext) -> DestinationSummary:
     """Return the requested destination's health. Raises :class:`NotFound` if it is unknown or another tenant's."""
-    one = _id(visit)
-    if one not in visit.destinations and visit.actor.tenants is not None:
-        raise NotFound(f"there is no destination {one}", param="id")
-    if one in visit.destinations:
-        visit.about(visit.destinations[one][0])
-    (found,) = Overview(visit.app.ledger).destinations(tenant=visit.tenant, only=one)
-    if found.tenant is None and not (
-        found.total or found.waits or found.running or found.does or (found.answers and found.answers.looked)
+    destination_id = _destination_id(visit)
+    if destination_id not in visit.destinations and visit.actor.tenants is not None:
+        raise NotFound(f"there is no destination {destination_id}", param="id")
+    if destination_id in visit.destinations:
+        visit.about(visit.destinations[destination_id][0])
+    (health,) = Overview(visit.app.ledger).destinations(tenant=visit.tenant, only=destination_id)
+    if health.tenant is None and not (
+        health.total or health.waits or health.running or health.does or (health.answers and health.answers.looked)
     ):
-        raise NotFound(f"there is no destination {one}", param="id")
-    return found
+        raise NotFound(f"there is no destination {destination_id}", param="id")
+    return health
 
 
 def show(visit: UserContext) -> Response:
     """Render a destination's page."""
-    standing = _standing(visit)
-    if standing.tenant is not None and REMOVED in standing.name:
-        return visit.go(f"/destinations/{standing.destination}/remove")
-    since = standing.since_at if standing.does is HealthLevel.FAILS else None
-    answers, slices = Overview(visit.app.ledger).history(standing.destination, _WINDOW_US, failing_since_at=since)
-    registered = visit.app.destinations.get(standing.destination) if standing.tenant is not None else None
-    done = History(visit.app.ledger).destination(standing.destination, actor=visit.actor)[::-1]
-    gate = gate_at(visit, _gate(visit))
-    tested = next((one for one in done if one.kind == "destination.tested"), None)
-    showed = trial(done, standing.since_at or 0)
-    mark = standing.since_at if standing.does else None
-    happened = failure(standing) if standing.does >= HealthLevel.BREAKER else sign(standing).word
+    health = _get_health(visit)
+    if health.tenant is not None and REMOVED in health.name:
+        return visit.go(f"/destinations/{health.destination}/remove")
+    failing_since = health.since_at if health.does is HealthLevel.FAILS else None
+    responses, slices = Overview(visit.app.ledger).history(
+        health.destination, _WINDOW_US, failing_since_at=failing_since
+    )
+    destination = visit.app.destinations.get(health.destination) if health.tenant is not None else None
+    history = History(visit.app.ledger).destination(health.destination, actor=visit.actor)[::-1]
+    gate = gate_at(visit, _limit_scope(visit))
+    last_test = next((entry for entry in history if entry.kind == "destination.tested"), None)
+    test_result = trial(history, health.since_at or 0)
+    marker_at = health.since_at if health.does else None
+    marker_text = failure(health) if health.does >= HealthLevel.BREAKER else sign(health).word
     return visit.page(
         "destination.html",
         "destinations",
-        visit.called(standing.destination),
-        told=visit.paused(standing.destination),
-        state=f"{standing.does.label} {tested.at if tested else ''}",
-        one=standing,
-        link=link(standing),
-        name=visit.called(standing.destination),
-        headline=_headline(visit, standing, showed),
-        trial=showed,
-        sign=sign(standing),
-        answers=answers,
-        chart=bars(slices, visit.now, mark),
-        happened="" if mark is None else f"{minute(mark, visit.now).removesuffix(' UTC')} {happened}",
+        visit.called(health.destination),
+        told=visit.paused(health.destination),
+        state=f"{health.does.label} {last_test.at if last_test else ''}",
+        one=health,
+        link=link(health),
+        name=visit.called(health.destination),
+        headline=_headline(visit, health, test_result),
+        trial=test_result,
+        sign=sign(health),
+        answers=responses,
+        chart=bars(slices, visit.now, marker_at),
+        happened="" if marker_at is None else f"{minute(marker_at, visit.now).removesuffix(' UTC')} {marker_text}",
         times=lines(slices),
-        recovery=_recovery(visit, None if registered is None else registered.settings.policy),
-        registered=registered,
-        origin=parse_url(registered.settings.url).origin if registered is not None else None,
-        whose=visit.whose(standing.destination),
+        recovery=_recovery_panel(visit, None if destination is None else destination.settings.policy),
+        registered=destination,
+        origin=parse_url(destination.settings.url).origin if destination is not None else None,
+        whose=visit.whose(health.destination),
         rotates=may_set_all(visit.actor),
         gate=gate,
-        set_by=_set_by(visit, gate),
+        set_by=_describe_limit_origin(visit, gate),
         rules=visit.app.worker_settings.breaker,
-        done=[_history_row(visit, standing, one) for one in done[:_HISTORY_ROWS]],
-        tested=tested,
-        why=reason(standing),
+        done=[_history_row(visit, health, entry) for entry in history[:_HISTORY_ROWS]],
+        tested=last_test,
+        why=reason(health),
     )
 
 
-def _recovery(visit: UserContext, policy: Policy | None) -> RecoveryPanel | None:
+def _recovery_panel(visit: UserContext, policy: Policy | None) -> RecoveryPanel | None:
     """Estimate recovery from one page of history, or return None if it has no retries.
 
     If several handlers call the destination, use the one with the most failures.
     """
-    histories = read_histories(visit.app.ledger, HistoryFilter(_id(visit), tenant=visit.tenant), max_pages=1)
+    histories = read_histories(
+        visit.app.ledger, HistoryFilter(_destination_id(visit), tenant=visit.tenant), max_pages=1
+    )
     estimate = RecoveryEstimate(histories[0], policy) if histories else None
     if estimate is None or estimate.last_attempt == 1:
         return None
@@ -157,10 +173,10 @@ def _recovery(visit: UserContext, policy: Policy | None) -> RecoveryPanel | None
 
 def gate_at(visit: UserContext, gate: Gate) -> GateView | None:
     """Return the current limits and state of a limit scope."""
-    return next((one for one in visit.app.limits.list() if one.gate == gate), None)
+    return next((view for view in visit.app.limits.list() if view.gate == gate), None)
 
 
-def _set_by(visit: UserContext, gate: GateView | None) -> str:
+def _describe_limit_origin(visit: UserContext, gate: GateView | None) -> str:
     """Describe where a destination's limits came from."""
     if gate is None or gate.origin is None:
         return ""
@@ -172,113 +188,116 @@ def _set_by(visit: UserContext, gate: GateView | None) -> str:
 def trial(done: Iterable[TimelineEntry], since: int) -> LastTestResult:
     """Return the result of the last test after ``since``. ``done`` is the destination's history, newest first."""
     changed = False
-    for one in done:
-        if one.at <= since:
+    for entry in done:
+        if entry.at <= since:
             break
-        if one.kind == "destination.tested":
-            shows = "changed" if changed else "works" if _succeeded(one) else "fails"
-            return LastTestResult(shows, str(one.facts["change"]))
-        changed |= one.kind == "destination.change"
+        if entry.kind == "destination.tested":
+            verdict = "changed" if changed else "works" if _succeeded(entry) else "fails"
+            return LastTestResult(verdict, str(entry.facts["change"]))
+        changed |= entry.kind == "destination.change"
     return LastTestResult("changed" if changed else "untested", "")
 
 
-def _succeeded(tested: TimelineEntry) -> bool:
-    return bool(tested.facts.get("ok"))
+def _succeeded(test_entry: TimelineEntry) -> bool:
+    return bool(test_entry.facts.get("ok"))
 
 
-def _history_row(visit: UserContext, standing: DestinationSummary, one: TimelineEntry) -> tuple[int, str, str, str]:
+def _history_row(visit: UserContext, health: DestinationSummary, entry: TimelineEntry) -> tuple[int, str, str, str]:
     """Format a history entry as (time, icon, tone, text), omitting the destination's own name."""
-    icon, tone = {"gate.paused": ("pause", ""), "gate.resumed": ("go", "")}.get(one.kind, ("", ""))
-    if one.kind == "destination.tested":
-        icon, tone = ("yes", "ok") if _succeeded(one) else ("dead", "bad")
-    text = one.text
-    if one.kind in ("opened", "closed", "reopened"):
+    icon, tone = {"gate.paused": ("pause", ""), "gate.resumed": ("go", "")}.get(entry.kind, ("", ""))
+    if entry.kind == "destination.tested":
+        icon, tone = ("yes", "ok") if _succeeded(entry) else ("dead", "bad")
+    text = entry.text
+    if entry.kind in ("opened", "closed", "reopened"):
         icon, text = "breaker", f"circuit breaker {text}"
-    for name in (f" of destination {standing.name}", f" destination {standing.name}"):
+    for name in (f" of destination {health.name}", f" destination {health.name}"):
         text = text.replace(name, "", 1)
-    return one.at, icon, tone, sentence(dated(text, visit.now))
+    return entry.at, icon, tone, sentence(dated(text, visit.now))
 
 
-def _headline(visit: UserContext, one: DestinationSummary, showed: LastTestResult) -> Headline:
+def _headline(visit: UserContext, health: DestinationSummary, test_result: LastTestResult) -> Headline:
     now = visit.now
-    since = "" if one.since_at is None else f" since {minute(one.since_at, now)}"
-    wait = f"{waiting(one)}." if one.waits else "No deliveries are waiting."
-    if one.more and not one.waits:
-        wait = "Waiting deliveries were not counted."
-    if one.does is HealthLevel.PAUSED:
-        if showed.shows == "works":
+    since = "" if health.since_at is None else f" since {minute(health.since_at, now)}"
+    backlog_text = f"{waiting(health)}." if health.waits else "No deliveries are waiting."
+    if health.more and not health.waits:
+        backlog_text = "Waiting deliveries were not counted."
+    if health.does is HealthLevel.PAUSED:
+        if test_result.shows == "works":
             until = "ready to resume: the test succeeded"
-        elif one.until_at is None:
+        elif health.until_at is None:
             until = "until resumed"
         else:
-            until = f"until {minute(one.until_at, now)}"
-        return Headline("pause", "warn", f"Paused{since}, {until}", f"Paused by {one.why}. {wait}")
-    if one.does is HealthLevel.DISABLED:
-        tried = "" if one.until_at is None else f" {tries_again(one.until_at, now)}."
-        return Headline("off", "warn", f"Disabled{since}: {one.why}", f"{wait}{tried}")
-    if one.does is HealthLevel.BREAKER:
-        tried = "" if one.until_at is None else f" {tries_again(one.until_at, now)}."
+            until = f"until {minute(health.until_at, now)}"
+        return Headline("pause", "warn", f"Paused{since}, {until}", f"Paused by {health.why}. {backlog_text}")
+    if health.does is HealthLevel.DISABLED:
+        retry_text = "" if health.until_at is None else f" {tries_again(health.until_at, now)}."
+        return Headline("off", "warn", f"Disabled{since}: {health.why}", f"{backlog_text}{retry_text}")
+    if health.does is HealthLevel.BREAKER:
+        retry_text = "" if health.until_at is None else f" {tries_again(health.until_at, now)}."
         return Headline(
-            "breaker", "warn", f"Circuit breaker open{since}, because most attempts failed", f"{wait}{tried}"
+            "breaker",
+            "warn",
+            f"Circuit breaker open{since}, because most attempts failed",
+            f"{backlog_text}{retry_text}",
         )
-    if one.does is HealthLevel.FAILS and one.answers is not None:
-        lead = f"The destination {said(one.answers.category, one.answers.status)}. {wait}"
+    if health.does is HealthLevel.FAILS and health.answers is not None:
+        lead = f"The destination {said(health.answers.category, health.answers.status)}. {backlog_text}"
         return Headline("dead", "bad", f"Every attempt{since} has failed", lead)
-    if one.does is HealthLevel.BLOCKED:
-        until = "" if one.until_at is None else f" until {minute(one.until_at, now)}"
-        return Headline("wait", "warn", f"The receiver is rate limiting us{until}", wait)
-    if one.tested_at is not None:
-        title = f"Recovered: the test at {clock(one.tested_at, now)} succeeded"
-        return Headline("ok", "off", title, f"{wait} Dead letters are sent only if you replay them.")
-    seen = one.answers
-    if seen is None or seen.succeeded_at is None:
-        return Headline("todo", "", "No recent successful deliveries", wait)
-    return Headline("ok", "off", f"Healthy: last success at {clock(seen.succeeded_at, now)}", wait)
+    if health.does is HealthLevel.BLOCKED:
+        until = "" if health.until_at is None else f" until {minute(health.until_at, now)}"
+        return Headline("wait", "warn", f"The receiver is rate limiting us{until}", backlog_text)
+    if health.tested_at is not None:
+        title = f"Recovered: the test at {clock(health.tested_at, now)} succeeded"
+        return Headline("ok", "off", title, f"{backlog_text} Dead letters are sent only if you replay them.")
+    responses = health.answers
+    if responses is None or responses.succeeded_at is None:
+        return Headline("todo", "", "No recent successful deliveries", backlog_text)
+    return Headline("ok", "off", f"Healthy: last success at {clock(responses.succeeded_at, now)}", backlog_text)
 
 
 # --- actions -----------------------------------------------------------------------------------------
 
 
-def _gate(visit: UserContext) -> Gate:
-    return Gate(GateKind.DESTINATION, _id(visit))
+def _limit_scope(visit: UserContext) -> Gate:
+    return Gate(GateKind.DESTINATION, _destination_id(visit))
 
 
-def _back(visit: UserContext) -> Response:
-    return visit.go(f"/destinations/{_id(visit)}")
+def _redirect_to_destination(visit: UserContext) -> Response:
+    return visit.go(f"/destinations/{_destination_id(visit)}")
 
 
 def pause(visit: UserContext) -> Response:
     """Pause the destination. Its deliveries do not expire while paused."""
-    _standing(visit)
-    lasts = visit.form.get("until", "")
+    _get_health(visit)
+    duration = visit.form.get("until", "")
     visit.app.operations.pausing.pause(
-        _gate(visit),
+        _limit_scope(visit),
         reason=visit.form.get("reason", ""),
         actor=visit.actor,
-        for_us=duration_us(lasts, "until") if lasts else None,
+        for_us=duration_us(duration, "until") if duration else None,
         stop_age=True,
     )
-    return _back(visit)
+    return _redirect_to_destination(visit)
 
 
 def resume(visit: UserContext) -> Response:
     """Resume the destination."""
-    _standing(visit)
-    visit.app.operations.pausing.resume(_gate(visit), reason=visit.form.get("reason", ""), actor=visit.actor)
-    return _back(visit)
+    _get_health(visit)
+    visit.app.operations.pausing.resume(_limit_scope(visit), reason=visit.form.get("reason", ""), actor=visit.actor)
+    return _redirect_to_destination(visit)
 
 
 def test(visit: UserContext) -> Response:
     """Send a signed test event to the destination."""
-    _standing(visit)
-    visit.app.destinations.test(_id(visit), actor=visit.actor, reason=visit.form.get("reason") or None)
-    return _back(visit)
+    _get_health(visit)
+    visit.app.destinations.test(_destination_id(visit), actor=visit.actor, reason=visit.form.get("reason") or None)
+    return _redirect_to_destination(visit)
 
 
 def enable(visit: UserContext) -> Response:
     """Enable the destination and release the deliveries held for it."""
-    _standing(visit)
+    _get_health(visit)
     reason_ = visit.form.get("reason", "")
     check_reason(reason_)
-    visit.app.destinations.enable(_id(visit), actor=visit.actor, reason=reason_)
-    return _back(visit)
+    visit.app.destinations.enable(_destination_id(visit), actor=visit.actor, reason=reason_)
+    return _redirect_to_destination(visit)

@@ -11,18 +11,18 @@ from redrive.insight.bounded_queries import BoundedQueries
 
 def listed(visit: UserContext) -> Response:
     """List the groups, largest first. Only the newest dead letters are counted unless the user asks for all."""
-    chosen, query = filters.dead_filter(visit), filters.query(visit)
+    dead_filter, query = filters.dead_filter(visit), filters.query(visit)
     if visit.given("all") is None:
-        groups, more = BoundedQueries(visit.app.ledger, visit.actor).errors(chosen)
+        groups, is_truncated = BoundedQueries(visit.app.ledger, visit.actor).errors(dead_filter)
     else:
-        groups, more = list(visit.app.operations.dead_letter_errors(chosen, actor=visit.actor)), False
+        groups, is_truncated = list(visit.app.operations.dead_letter_errors(dead_filter, actor=visit.actor)), False
     return visit.page(
         "errors.html",
         "deliveries",
         "Dead letters by error",
         groups=[(group, query | group.filters) for group in groups],
         total=sum(group.count for group in groups),
-        more=more,
+        more=is_truncated,
         query=query,
         options=filters.cli_options(query),
     )

@@ -19,8 +19,8 @@ def listed(visit: UserContext) -> Response:
         "pauses.html",
         "",
         "Pauses",
-        told=[str(one.number) for one in visit.pauses],
-        state=" ".join(f"{one.kind} {one.name} {one.paused_at}" for one in visit.pauses),
+        told=[str(pause.number) for pause in visit.pauses],
+        state=" ".join(f"{pause.kind} {pause.name} {pause.paused_at}" for pause in visit.pauses),
         found=visit.pauses,
     )
 

@@ -10,8 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from starlette.responses import Response
 
-from redrive.console import background_queries as late
-from redrive.console import filters as choosing
+from redrive.console import background_queries, filters
 from redrive.console.filters import CATEGORIES, DOUBTS, WINDOWS
 from redrive.console.formatting import LEFT_OUT, dated
 from redrive.console.pages.destinations import trial
@@ -37,11 +36,11 @@ _RESUBMIT_S: Final = 60
 
 def selection(visit: UserContext) -> Selection:
     """Build the dead-letter selection from the request."""
-    ids = choosing.delivery_ids(visit)
-    settled = visit.given("settled") is not None
+    ids = filters.delivery_ids(visit)
+    doubts_settled = visit.given("settled") is not None
     if ids is None:
-        return Selection(choosing.dead_filter(visit), doubts_settled=settled)
-    return Selection(deliveries=ids, doubts_settled=settled)
+        return Selection(filters.dead_filter(visit), doubts_settled=doubts_settled)
+    return Selection(deliveries=ids, doubts_settled=doubts_settled)
 
 
 def pacing(visit: UserContext) -> Pacing:
@@ -49,13 +48,13 @@ def pacing(visit: UserContext) -> Pacing:
     rate = visit.form.get("rate", "").strip()
     return Pacing(
         rate=Rate.parse(f"{rate}/s" if rate.isdecimal() else rate),
-        canary=_whole(visit.form.get("canary", ""), "canary"),
-        halt_percent=_whole(visit.form.get("halt", "").strip().removesuffix("%"), "halt"),
-        attempts=_whole(visit.form.get("attempts", ""), "attempts"),
+        canary=_parse_whole_number(visit.form.get("canary", ""), "canary"),
+        halt_percent=_parse_whole_number(visit.form.get("halt", "").strip().removesuffix("%"), "halt"),
+        attempts=_parse_whole_number(visit.form.get("attempts", ""), "attempts"),
     )
 
 
-def _whole(text: str, param: str) -> int:
+def _parse_whole_number(text: str, param: str) -> int:
     if not text.strip().isdecimal() or len(text) > 18:
         raise InvalidInput(f"{param} must be a whole number", param=param)
     return int(text)
@@ -95,7 +94,7 @@ class SelectionPreview(NamedTuple):
 
     def summed(self) -> SelectionPreview:
         """Return a copy of the replay preview without its individual dead letters, small enough to cache."""
-        return self._replace(now=_summed(self.now), found=_summed(self.found))
+        return self._replace(now=_summarize(self.now), found=_summarize(self.found))
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,211 +109,233 @@ class _PreviewSummary(PlanPreview):
         return self.many
 
 
-def _look(visit: UserContext, chosen: Selection) -> SelectionPreview:
+def _preview_with_consent(visit: UserContext, selected: Selection) -> SelectionPreview:
     """Preview which of the selected dead letters a replay would include.
 
     Those left out because they may already have taken effect are included only if the user agreed to replay exactly
     this set of deliveries.
     """
-    look = _preview(visit, chosen)
-    if chosen.doubts_settled:
-        consent = look.found.digest
-        if chosen.deliveries or visit.given("settled") == consent:
-            return look._replace(settled=True, consent=consent)
-        return _preview(visit, replace(chosen, doubts_settled=False))._replace(consent=consent)
-    if ExclusionReason.IN_DOUBT in look.found.left_out:
-        return look._replace(consent=_preview(visit, replace(chosen, doubts_settled=True)).found.digest)
-    return look
+    preview = _preview(visit, selected)
+    if selected.doubts_settled:
+        consent_digest = preview.found.digest
+        if selected.deliveries or visit.given("settled") == consent_digest:
+            return preview._replace(settled=True, consent=consent_digest)
+        return _preview(visit, replace(selected, doubts_settled=False))._replace(consent=consent_digest)
+    if ExclusionReason.IN_DOUBT in preview.found.left_out:
+        return preview._replace(consent=_preview(visit, replace(selected, doubts_settled=True)).found.digest)
+    return preview
 
 
-def _preview(visit: UserContext, chosen: Selection) -> SelectionPreview:
-    now = found = visit.app.plans.preview(chosen, actor=visit.actor)
-    if not now.selected and ExclusionReason.PAUSED in now.left_out:
-        found = visit.app.plans.preview(chosen, actor=visit.actor, unpaused=True)
-    return SelectionPreview(now, found)
+def _preview(visit: UserContext, selected: Selection) -> SelectionPreview:
+    current_survey = unpaused_survey = visit.app.plans.preview(selected, actor=visit.actor)
+    if not current_survey.selected and ExclusionReason.PAUSED in current_survey.left_out:
+        unpaused_survey = visit.app.plans.preview(selected, actor=visit.actor, unpaused=True)
+    return SelectionPreview(current_survey, unpaused_survey)
 
 
-def _summed(found: PlanPreview) -> PlanPreview:
-    known = {each.name: getattr(found, each.name) for each in fields(PlanPreview)}
-    return _PreviewSummary(**{**known, "letters": ()}, many=found.selected)
+def _summarize(survey: PlanPreview) -> PlanPreview:
+    values = {field.name: getattr(survey, field.name) for field in fields(PlanPreview)}
+    return _PreviewSummary(**{**values, "letters": ()}, many=survey.selected)
 
 
-def _counted(visit: UserContext, chosen: Selection) -> Sequence[DeadLetterCount]:
+def _count_dead_letters(visit: UserContext, selected: Selection) -> Sequence[DeadLetterCount]:
     """Count the dead letters that match the selection's filter, by destination and failure reason.
 
     The filter on unknown outcomes is ignored, because applying it requires inspecting each dead letter.
     """
-    return () if chosen.deliveries else visit.app.operations.dead_letter_counts(replace(chosen.filter, ambiguous=None))
+    return (
+        () if selected.deliveries else visit.app.operations.dead_letter_counts(replace(selected.filter, ambiguous=None))
+    )
 
 
-def _frozen(visit: UserContext, chosen: Selection, query: Mapping[str, str]) -> tuple[Selection, dict[str, str]]:
+def _freeze_selection(
+    visit: UserContext, selected: Selection, query: Mapping[str, str]
+) -> tuple[Selection, dict[str, str]]:
     """Give a dead letter selection a fixed end time, and return it with the equivalent URL query parameters.
 
     This keeps dead letters created after the preview out of the plan. A selection by delivery ID is left unchanged.
     """
-    if chosen.deliveries:
-        return chosen, dict(query)
-    fixed = replace(chosen.filter, until=chosen.filter.until or visit.now + 1)
-    return replace(chosen, filter=fixed), {**query, **choosing.absolute_times(fixed)}
+    if selected.deliveries:
+        return selected, dict(query)
+    fixed_filter = replace(selected.filter, until=selected.filter.until or visit.now + 1)
+    return replace(selected, filter=fixed_filter), {**query, **filters.absolute_times(fixed_filter)}
 
 
 def _cache_key(visit: UserContext, query: Mapping[str, str]) -> Hashable:
     """Return a preview's cache key, which includes the user's access restrictions and the active pauses."""
-    paused = frozenset((one.kind, one.name, one.paused_at) for one in visit.pauses)
-    whose = (visit.actor.tenants, visit.actor.event_types, visit.tenant)
-    return ("look", *whose, paused, visit.given("settled"), frozenset(query.items() - {("tenant", visit.tenant)}))
+    active_pauses = frozenset((pause.kind, pause.name, pause.paused_at) for pause in visit.pauses)
+    access_scope = (visit.actor.tenants, visit.actor.event_types, visit.tenant)
+    return (
+        "look",
+        *access_scope,
+        active_pauses,
+        visit.given("settled"),
+        frozenset(query.items() - {("tenant", visit.tenant)}),
+    )
 
 
 def new(visit: UserContext) -> Response:
     """Preview a replay without changing anything. Large selections are inspected in the background."""
-    chosen, query = selection(visit), choosing.query(visit)
+    selected, query = selection(visit), filters.query(visit)
     task = visit.late.find(_cache_key(visit, query)) if visit.form or visit.given("each") is not None else None
-    if task is None or (task.age_s > late.GOOD_S and not visit.form):
-        counts = _counted(visit, chosen)
-        fixed, frozen = _frozen(visit, chosen, query)
-        if sum(one.count for one in counts) <= late.QUICK:
-            return _plan(visit, fixed, _look(visit, fixed), frozen)
+    if task is None or (task.age_s > background_queries.GOOD_S and not visit.form):
+        counts = _count_dead_letters(visit, selected)
+        frozen_selection, frozen_query = _freeze_selection(visit, selected, query)
+        if sum(group.count for group in counts) <= background_queries.QUICK:
+            return _render_preview(
+                visit, frozen_selection, _preview_with_consent(visit, frozen_selection), frozen_query
+            )
         task = visit.late.begin(
-            [_cache_key(visit, query), _cache_key(visit, frozen)],
-            lambda: _look(visit, fixed).summed(),
-            about=PendingPreview(counts, frozen, visit.now),
+            [_cache_key(visit, query), _cache_key(visit, frozen_query)],
+            lambda: _preview_with_consent(visit, frozen_selection).summed(),
+            about=PendingPreview(counts, frozen_query, visit.now),
         )
         if not visit.form:
-            return visit.go("/redrives/new", **_address(visit, query), each=1)
-    counts, frozen, looked_at = task.about
-    done, lost = task.done, task.lost
-    if done and lost is None:
-        return _plan(visit, chosen, task.result(), frozen, looked_at)
-    visit.error = visit.error or lost
+            return visit.go("/redrives/new", **_preview_params(visit, query), each=1)
+    counts, frozen_query, previewed_at = task.about
+    is_done, ledger_error = task.done, task.lost
+    if is_done and ledger_error is None:
+        return _render_preview(visit, selected, task.result(), frozen_query, previewed_at)
+    visit.error = visit.error or ledger_error
     matches = Counter[tuple[str, str]]()
-    for one in counts:
-        matches[one.destination, one.category] += one.count
-    many = sum(matches.values())
+    for group in counts:
+        matches[group.destination, group.category] += group.count
+    total = sum(matches.values())
     return visit.page(
         "redrive-many.html",
         "redrives",
         "New replay",
-        state="lost" if lost else "looking",
-        again=visit.href("/redrives/new", **_address(visit, query)) if lost else None,
-        many=many,
+        state="lost" if ledger_error else "looking",
+        again=visit.href("/redrives/new", **_preview_params(visit, query)) if ledger_error else None,
+        many=total,
         matches=matches.most_common(),
-        takes=late.takes_us(many),
+        takes=background_queries.takes_us(total),
         query=query,
         making=False,
     )
 
 
-def _address(visit: UserContext, query: Mapping[str, str]) -> dict[str, str | None]:
+def _preview_params(visit: UserContext, query: Mapping[str, str]) -> dict[str, str | None]:
     """Return the query parameters for a link back to this replay preview, without the ``each`` parameter."""
     return {**query, "settled": visit.given("settled"), "reason": visit.request.query_params.get("reason")}
 
 
-def _plan(
+def _render_preview(
     visit: UserContext,
-    chosen: Selection,
-    look: SelectionPreview,
-    frozen: Mapping[str, str],
-    looked_at: int | None = None,
+    selected: Selection,
+    preview: SelectionPreview,
+    frozen_query: Mapping[str, str],
+    previewed_at: int | None = None,
 ) -> Response:
-    """Render the preview. ``looked_at`` is the start time of a background preview."""
-    now, found = look.now, look.found
-    query = choosing.query(visit)
-    kept = [one for one in (ExclusionReason.PAUSED, ExclusionReason.DESTINATION_DISABLED) if one in now.left_out]
+    """Render the preview. ``previewed_at`` is the start time of a background preview."""
+    current_survey, survey = preview.now, preview.found
+    query = filters.query(visit)
+    blockers = [
+        cause
+        for cause in (ExclusionReason.PAUSED, ExclusionReason.DESTINATION_DISABLED)
+        if cause in current_survey.left_out
+    ]
     rules = visit.app.plans.rules()
-    second = rules.needs_second(found.selected)
+    needs_approval = rules.needs_second(survey.selected)
     return visit.page(
         "redrive-new.html",
         "redrives",
         "New replay",
-        found=found,
-        looked_at=looked_at,
-        to=visit.several(group.destination for group in found.groups if group.again),
-        to_one=next((group.destination for group in found.groups if group.again), None),
+        found=survey,
+        looked_at=previewed_at,
+        to=visit.several(group.destination for group in survey.groups if group.again),
+        to_one=next((group.destination for group in survey.groups if group.again), None),
         options=options(visit, query),
-        second=second,
-        shown=_fingerprint(found, second=second),
+        second=needs_approval,
+        shown=_fingerprint(survey, needs_approval=needs_approval),
         over=rules.approve_over,
         good_for=rules.good_for,
         delivery=visit.given("delivery"),
-        waiting=_still_waiting(visit, found),
-        bound=_violated_rule(visit, found),
+        waiting=_has_waiting_matches(visit, survey),
+        bound=_violated_rule(visit, survey),
         reason=visit.given("reason") or "",
-        mended=_suggested_reason(visit, found),
-        settled=look.consent if look.settled else None,
-        consent=look.consent,
-        consent_lapsed=chosen.doubts_settled and not look.settled,
-        frozen=frozen,
+        mended=_suggested_reason(visit, survey),
+        settled=preview.consent if preview.settled else None,
+        consent=preview.consent,
+        consent_lapsed=selected.doubts_settled and not preview.settled,
+        frozen=frozen_query,
         query=query,
         defaults={"rate": RATE.tokens, "canary": CANARY, "halt": f"{HALT_PERCENT}%", "attempts": ATTEMPTS},
-        left_out=[(count, *LEFT_OUT.get(why, (why, ""))) for why, count in found.left_out.items()],
-        checks=[twice(visit, found.groups, looked_at or visit.now, found.ambiguities), *checks(visit, found, second)],
+        left_out=[(count, *LEFT_OUT.get(cause, (cause, ""))) for cause, count in survey.left_out.items()],
+        checks=[
+            twice(visit, survey.groups, previewed_at or visit.now, survey.ambiguities),
+            *checks(visit, survey, needs_approval),
+        ],
         windows=WINDOWS,
         doubts=DOUBTS,
-        more_fields=choosing.more_fields(),
-        later=bool(found.selected and not now.selected),
-        kept=kept[0] if kept and not now.selected else None,
-        **_blocked_destination(visit, now),
+        more_fields=filters.more_fields(),
+        later=bool(survey.selected and not current_survey.selected),
+        kept=blockers[0] if blockers and not current_survey.selected else None,
+        **_blocked_destination(visit, current_survey),
         categories=CATEGORIES,
         tenants=sorted(visit.actor.tenants or {tenant for tenant, _ in visit.destinations.values()}),
-        takes=round(found.selected * 1e6 / RATE.per_second),
+        takes=round(survey.selected * 1e6 / RATE.per_second),
     )
 
 
-def _still_waiting(visit: UserContext, found: PlanPreview) -> bool:
+def _has_waiting_matches(visit: UserContext, survey: PlanPreview) -> bool:
     """Return whether the selection matches waiting deliveries, which need a retry instead of a replay."""
     if visit.given("delivery") is not None:
-        return ExclusionReason.UNDER_WAY in found.left_out
-    waiting = still_waiting(choosing.dead_filter(visit))
-    return bool(BoundedQueries(visit.app.ledger, visit.actor).deliveries(waiting, after=None, limit=1).items)
+        return ExclusionReason.UNDER_WAY in survey.left_out
+    waiting_filter = still_waiting(filters.dead_filter(visit))
+    return bool(BoundedQueries(visit.app.ledger, visit.actor).deliveries(waiting_filter, after=None, limit=1).items)
 
 
-def _fingerprint(found: PlanPreview, *, second: bool) -> str:
+def _fingerprint(survey: PlanPreview, *, needs_approval: bool) -> str:
     """Return a fingerprint of the previewed action, which is checked when the form is submitted."""
-    return f"{'approve' if second else 'send'} {found.digest}"
+    return f"{'approve' if needs_approval else 'send'} {survey.digest}"
 
 
-def _blocked_destination(visit: UserContext, found: PlanPreview) -> dict[str, Any]:
+def _blocked_destination(visit: UserContext, survey: PlanPreview) -> dict[str, Any]:
     """Return template variables that describe the destination whose dead letters were left out of a replay preview.
 
     ``shut`` is the destination, or None unless there is exactly one. ``trial`` is its last test result if it is paused.
     """
-    to = {group.destination for group in found.groups if group.left_out}
-    shut = next(iter(to)) if len(to) == 1 else None
-    pause = next((one for one in visit.pauses if (one.kind, one.name) == ("destination", shut)), None)
-    if pause is None or shut not in visit.destinations or visit.event_types is not None:
-        return {"shut": shut, "trial": None}
-    done = History(visit.app.ledger).destination(pause.name, actor=visit.actor)[::-1]
-    return {"shut": shut, "trial": trial(done, pause.paused_at)}
+    destination_ids = {group.destination for group in survey.groups if group.left_out}
+    blocked_id = next(iter(destination_ids)) if len(destination_ids) == 1 else None
+    pause = next(
+        (candidate for candidate in visit.pauses if (candidate.kind, candidate.name) == ("destination", blocked_id)),
+        None,
+    )
+    if pause is None or blocked_id not in visit.destinations or visit.event_types is not None:
+        return {"shut": blocked_id, "trial": None}
+    history = History(visit.app.ledger).destination(pause.name, actor=visit.actor)[::-1]
+    return {"shut": blocked_id, "trial": trial(history, pause.paused_at)}
 
 
-def _violated_rule(visit: UserContext, found: PlanPreview) -> str | None:
+def _violated_rule(visit: UserContext, survey: PlanPreview) -> str | None:
     """Return why this replay plan would be rejected, or None, so that the preview page can suggest a remedy.
 
     ``tenants`` and ``many`` mean too many tenants or deliveries for the user's role. ``proof`` means that a fix is
     required and none has been recorded.
     """
     rules = visit.app.plans.rules()
-    ceiling = rules.ceiling(visit.actor.role)
-    if len(found.tenants) > 1 and visit.actor.role < Role.APPROVER:
+    role_limit = rules.ceiling(visit.actor.role)
+    if len(survey.tenants) > 1 and visit.actor.role < Role.APPROVER:
         return "tenants"
-    if ceiling is not None and found.selected > ceiling.deliveries:
+    if role_limit is not None and survey.selected > role_limit.deliveries:
         return "many"
-    return "proof" if rules.proof_for & set(found.causes) and found.without_change(restart_counts=True) else None
+    return "proof" if rules.proof_for & set(survey.causes) and survey.without_change(restart_counts=True) else None
 
 
-def _suggested_reason(visit: UserContext, found: PlanPreview) -> str:
+def _suggested_reason(visit: UserContext, survey: PlanPreview) -> str:
     """Suggest a replay reason from the fixes recorded in the ledger."""
-    known = [dated(one.text, visit.now) for one in found.evidence if one.name != ORIGIN_DEPTH]
-    return "; ".join(known[:3]) if all(one.ok for one in found.evidence) else ""
+    fixes = [dated(evidence.text, visit.now) for evidence in survey.evidence if evidence.name != ORIGIN_DEPTH]
+    return "; ".join(fixes[:3]) if all(evidence.ok for evidence in survey.evidence) else ""
 
 
 def options(visit: UserContext, query: Mapping[str, str]) -> list[str]:
     """Return the equivalent CLI options, using the destination's name instead of its ID."""
-    named = dict(query)
-    if named.get("destination") in visit.destinations:
-        tenant, name = visit.destinations[named["destination"]]
-        named = {"tenant": tenant, **named, "destination": name}
-    return choosing.cli_options(named)
+    params = dict(query)
+    if params.get("destination") in visit.destinations:
+        tenant, name = visit.destinations[params["destination"]]
+        params = {"tenant": tenant, **params, "destination": name}
+    return filters.cli_options(params)
 
 
 def create(visit: UserContext) -> Response:
@@ -322,49 +343,54 @@ def create(visit: UserContext) -> Response:
 
     If the selection no longer matches the preview, nothing is created and the updated preview is shown.
     """
-    choosing.check_posted(visit)
-    chosen, how, reason = selection(visit), pacing(visit), visit.form.get("reason", "")
+    filters.check_posted(visit)
+    selected, replay_pacing, reason = selection(visit), pacing(visit), visit.form.get("reason", "")
     check_reason(reason)
-    seen = visit.late.find(_cache_key(visit, choosing.query(visit)))
-    many = sum(one.count for one in (_counted(visit, chosen) if seen is None else seen.about.counts))
-    beside = many > late.QUICK
+    preview_task = visit.late.find(_cache_key(visit, filters.query(visit)))
+    total = sum(
+        group.count
+        for group in (_count_dead_letters(visit, selected) if preview_task is None else preview_task.about.counts)
+    )
+    in_background = total > background_queries.QUICK
 
-    def make() -> str:
+    def create_plan() -> str:
         try:
-            return _make(visit, chosen, how, reason, beside=beside)
+            return _create_plan(visit, selected, replay_pacing, reason, in_background=in_background)
         except Forbidden as exc:
-            if beside:  # audit here, because the progress page only displays the error
+            if in_background:  # audit here, because the progress page only displays the error
                 visit.refusals.tell(visit.actor, "plan a replay", exc.message)
             raise
 
-    pressed = (str(visit.actor), visit.asked, frozenset(visit.form.items()))
-    number = secrets.token_hex(8)
+    submission_key = (str(visit.actor), visit.asked, frozenset(visit.form.items()))
+    task_id = secrets.token_hex(8)
     task = visit.late.begin(
-        [pressed, (str(visit.actor), number)],
-        make,
-        about=PendingPlan(visit.form, many, number),
+        [submission_key, (str(visit.actor), task_id)],
+        create_plan,
+        about=PendingPlan(visit.form, total, task_id),
         good_s=_RESUBMIT_S,
-        beside=beside,
+        beside=in_background,
         decided=True,
     )
-    if not beside:
+    if not in_background:
         return visit.go(f"/redrives/{task.result()}")
-    return visit.go(f"/redrives/making/{task.about.number}", **_address(visit, choosing.query(visit)))
+    return visit.go(f"/redrives/making/{task.about.number}", **_preview_params(visit, filters.query(visit)))
 
 
-def _make(visit: UserContext, chosen: Selection, how: Pacing, reason: str, *, beside: bool) -> str:
+def _create_plan(
+    visit: UserContext, selected: Selection, replay_pacing: Pacing, reason: str, *, in_background: bool
+) -> str:
     """Create the plan if it matches the preview, start it unless it needs approval, and return its ID."""
-    look = _look(visit, chosen)
-    second = visit.app.plans.rules().needs_second(look.now.selected)
-    if look.now.selected and visit.seen.get("plan") != _fingerprint(look.now, second=second):
-        if beside:  # replace the cached preview, so that the next page shows the current selection
-            query = choosing.query(visit)
-            about = PendingPreview(_counted(visit, chosen), query, visit.now)
-            visit.late.begin([_cache_key(visit, query)], look.summed, about=about, beside=False)
+    preview = _preview_with_consent(visit, selected)
+    needs_approval = visit.app.plans.rules().needs_second(preview.now.selected)
+    if preview.now.selected and visit.seen.get("plan") != _fingerprint(preview.now, needs_approval=needs_approval):
+        if in_background:  # replace the cached preview, so that the next page shows the current selection
+            query = filters.query(visit)
+            preview_info = PendingPreview(_count_dead_letters(visit, selected), query, visit.now)
+            visit.late.begin([_cache_key(visit, query)], preview.summed, about=preview_info, beside=False)
         raise Conflict("the plan has changed since the preview", param="plan", hint="review it and submit again")
-    chosen = replace(chosen, doubts_settled=look.settled)
-    view = visit.app.plans.create(chosen, reason=reason, actor=visit.actor, pacing=how, seen=look.now)
-    if not (view.needs_approval or second):
+    selected = replace(selected, doubts_settled=preview.settled)
+    view = visit.app.plans.create(selected, reason=reason, actor=visit.actor, pacing=replay_pacing, seen=preview.now)
+    if not (view.needs_approval or needs_approval):
         visit.app.releases.start(view.id, actor=visit.actor, attended=True)
     return view.id
 
@@ -374,7 +400,7 @@ def making(visit: UserContext) -> Response:
     task = visit.late.find((str(visit.actor), visit.request.path_params["number"]))
     if task is None:
         raise NotFound("this progress page has expired", hint="if the plan was created, it is listed under Replays")
-    visit.form, many, _ = task.about
+    visit.form, total, _ = task.about
     if not task.done:
         return visit.page(
             "redrive-many.html",
@@ -382,9 +408,9 @@ def making(visit: UserContext) -> Response:
             "New replay",
             state="making",
             again=None,
-            many=many,
+            many=total,
             matches=(),
-            takes=2 * late.takes_us(many),
+            takes=2 * background_queries.takes_us(total),
             query={},
             making=True,
         )

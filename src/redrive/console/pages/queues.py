@@ -10,7 +10,7 @@ from redrive.console.formatting import Badge, plural
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, permit
 
-_SIGNS: Final = {
+_BADGES: Final = {
     "unavailable": Badge("dead", "bad", "unavailable"),
     "missing": Badge("dead", "bad", "missing"),
     "no_worker": Badge("warn", "warn", "no worker"),
@@ -26,8 +26,8 @@ _SIGNS: Final = {
 def listed(visit: UserContext) -> Response:
     """List the configured queues, least healthy first."""
     permit(visit.actor, Role.VIEWER, "view queues", None)
-    found = sorted(visit.app.queue_status(), key=lambda one: list(_SIGNS).index(one.state))
-    heading = "All queues are healthy" if found else "No queues are configured"
-    if unhealthy := sum(one.state != "ok" for one in found):
-        heading = f"{unhealthy} of {plural(len(found), 'queue')} {'needs' if unhealthy == 1 else 'need'} attention"
-    return visit.page("queues.html", "queues", "Queues", found=found, heading=heading, badges=_SIGNS)
+    queues = sorted(visit.app.queue_status(), key=lambda queue: list(_BADGES).index(queue.state))
+    heading = "All queues are healthy" if queues else "No queues are configured"
+    if unhealthy_count := sum(queue.state != "ok" for queue in queues):
+        heading = f"{unhealthy_count} of {plural(len(queues), 'queue')} {'needs' if unhealthy_count == 1 else 'need'} attention"
+    return visit.page("queues.html", "queues", "Queues", found=queues, heading=heading, badges=_BADGES)

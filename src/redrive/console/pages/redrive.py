@@ -8,8 +8,7 @@ from typing import Final
 
 from starlette.responses import Response, StreamingResponse
 
-from redrive.console import background_queries as late
-from redrive.console import filters as choosing
+from redrive.console import background_queries, filters
 from redrive.console.background_queries import BackgroundQuery
 from redrive.console.charts import BarChart, pace, portions
 from redrive.console.formatting import LEFT_OUT, SKIPPED, ago, clock, dated, plural, sentence
@@ -30,7 +29,7 @@ from redrive.recovery.obstacles import Obstacle
 from redrive.recovery.plans import ReplayItem
 from redrive.recovery.preview import PreviewGroup
 
-_PAGE: Final = 1_000
+_PAGE_SIZE: Final = 1_000
 _STILL_DEAD: Final = ("held", "expired", "elsewhere")
 """Skip reasons that leave a dead letter available to another plan."""
 _SEEN: Final = "seen"
@@ -51,23 +50,23 @@ _STEPS: Final = {
 
 def show(visit: UserContext) -> Response:
     """Render the page for the replay's current state."""
-    view = _found(visit)
-    standing, now = view.standing(visit.now), visit.now
-    steps = visit.app.audit.list(AuditFilter(target=view.id), limit=100, actor=visit.actor).items
-    planned = standing is ReplayState.PLANNED
-    reasons = [] if planned else visit.app.releases.reasons(view.id)
-    asked = visit.given("changes") if planned and view.needs_approval else None
-    changes = None if asked is None else _changes(visit, view, seen=asked == _SEEN)
-    if changes is not None and view.selected > late.QUICK and asked != _SEEN:
+    view = _get_replay(visit)
+    state, now = view.standing(visit.now), visit.now
+    audit_entries = visit.app.audit.list(AuditFilter(target=view.id), limit=100, actor=visit.actor).items
+    is_planned = state is ReplayState.PLANNED
+    reasons = [] if is_planned else visit.app.releases.reasons(view.id)
+    changes_param = visit.given("changes") if is_planned and view.needs_approval else None
+    changes = None if changes_param is None else _diff_task(visit, view, use_cached=changes_param == _SEEN)
+    if changes is not None and view.selected > background_queries.QUICK and changes_param != _SEEN:
         return visit.go(f"/redrives/{view.id}", changes=_SEEN)  # refreshing this URL reuses the result
     obstacles = visit.app.releases.obstacles(view.id, actor=visit.actor)
     return visit.page(
-        "redrive-plan.html" if planned else "redrive.html",
+        "redrive-plan.html" if is_planned else "redrive.html",
         "redrives",
         f"{visit.targets(view)}, {view.selected:,}",
-        state=f"{standing} {view.approver} {bool(reasons)}",
+        state=f"{state} {view.approver} {bool(reasons)}",
         view=view,
-        standing=standing.value,
+        standing=state.value,
         progress=view.progress,
         portions=portions,
         sign=sign(view, now),
@@ -75,41 +74,45 @@ def show(visit: UserContext) -> Response:
         typed=typed(visit, view),
         own=is_same_person(visit.actor, view.author),
         approver=visit.may(Role.APPROVER),
-        left_out=[(count, *LEFT_OUT.get(why, (why, ""))) for why, count in view.shown.get("left_out", {}).items()],
+        left_out=[
+            (count, *LEFT_OUT.get(cause, (cause, ""))) for cause, count in view.shown.get("left_out", {}).items()
+        ],
         changes=changes,
         twice=twice(
             visit,
-            [PreviewGroup(**one) for one in view.shown.get("groups", ())],
+            [PreviewGroup(**group) for group in view.shown.get("groups", ())],
             view.created_at,
             view.shown.get("ambiguities", {}),
         ),
         reasons=reasons,
-        rest=view.progress.to_go + sum(one.count for one in reasons if one.why in _STILL_DEAD),
-        again=choosing.as_query(visit, view),
+        rest=view.progress.to_go + sum(reason.count for reason in reasons if reason.why in _STILL_DEAD),
+        again=filters.as_query(visit, view),
         checks=[*bounds(visit, view.shown.get("tenants", ()), view.selected), *_approval_check(visit, view)],
-        canary=None if planned or not view.canary else canary(visit.app.releases.canary(view.id)),
+        canary=None if is_planned or not view.canary else canary(visit.app.releases.canary(view.id)),
         skipped=SKIPPED,
-        pace=None if view.is_resend or any(one.code != "no_worker" for one in obstacles) else _pace(visit, view),
-        steps=[step(one) for one in reversed(steps)],
+        pace=None
+        if view.is_resend or any(obstacle.code != "no_worker" for obstacle in obstacles)
+        else _throughput_chart(visit, view),
+        steps=[step(change) for change in reversed(audit_entries)],
         takes=round(view.selected * 1e6 / view.rate.per_second),
         address=visit.public(f"/redrives/{view.id}"),
     )
 
 
-def _changes(visit: UserContext, view: RedriveView, *, seen: bool) -> BackgroundQuery:
+def _diff_task(visit: UserContext, view: RedriveView, *, use_cached: bool) -> BackgroundQuery:
     """Return a task that compares a replay plan with the dead letters that match its selection now.
 
-    If ``seen`` is true, a recent task is reused.
+    If ``use_cached`` is true, a recent task is reused.
     """
-    name = ("changes", view.id, visit.actor.tenants, visit.actor.event_types)
-    last = visit.late.find(name) if seen else None
-    if last is not None and last.age_s <= late.GOOD_S:
-        return last
+    cache_key = ("changes", view.id, visit.actor.tenants, visit.actor.event_types)
+    cached_task = visit.late.find(cache_key) if use_cached else None
+    if cached_task is not None and cached_task.age_s <= background_queries.GOOD_S:
+        return cached_task
     return visit.late.begin(
-        [name],
+        [cache_key],
         lambda: visit.app.plans.diff(view.id, actor=visit.actor),
         about=visit.now,
-        beside=view.selected > late.QUICK,
+        beside=view.selected > background_queries.QUICK,
     )
 
 
@@ -123,37 +126,39 @@ def _approval_check(visit: UserContext, view: RedriveView) -> Iterator[Preflight
 
 def canary(first: Mapping[str, int]) -> str:
     """Summarize the outcomes of the canary batch."""
-    told = f"{first.get('delivered', 0):,} of {sum(first.values()):,} were delivered"
-    others = {"failed": "failed again", "skipped": "skipped", "under_way": "in progress", "to_go": "remaining"}
-    return ", ".join([told, *(f"{first[state]:,} {word}" for state, word in others.items() if state in first)])
+    delivered_text = f"{first.get('delivered', 0):,} of {sum(first.values()):,} were delivered"
+    state_labels = {"failed": "failed again", "skipped": "skipped", "under_way": "in progress", "to_go": "remaining"}
+    return ", ".join(
+        [delivered_text, *(f"{first[state]:,} {label}" for state, label in state_labels.items() if state in first)]
+    )
 
 
-def _pace(visit: UserContext, view: RedriveView) -> BarChart | None:
+def _throughput_chart(visit: UserContext, view: RedriveView) -> BarChart | None:
     """Chart the recent throughput of a running or halted replay."""
     if view.standing(visit.now) not in (ReplayState.RELEASING, ReplayState.HALTED) or view.started_at is None:
         return None
-    since, went_out = Overview(visit.app.ledger).replay_history(view.number, view.reached)
-    return pace(went_out, max(since, view.started_at), visit.now, view.rate)
+    since, sent_attempts = Overview(visit.app.ledger).replay_history(view.number, view.reached)
+    return pace(sent_attempts, max(since, view.started_at), visit.now, view.rate)
 
 
 def download(visit: UserContext) -> Response:
     """Stream each delivery's result as CSV, oldest first."""
-    view = _found(visit)
+    view = _get_replay(visit)
 
     def items() -> Iterator[ReplayItem]:
         after = None
         while True:
-            page, after = visit.app.plans.items(view.id, actor=visit.actor, after=after, limit=_PAGE)
+            page, after = visit.app.plans.items(view.id, actor=visit.actor, after=after, limit=_PAGE_SIZE)
             yield from page
             if after is None:
                 return
 
-    named = {"content-disposition": f'attachment; filename="{view.id}.csv"'}
-    columns = [each.name for each in fields(ReplayItem)]
-    return StreamingResponse(csv_lines(items(), columns), media_type="text/csv; charset=utf-8", headers=named)
+    headers = {"content-disposition": f'attachment; filename="{view.id}.csv"'}
+    columns = [field.name for field in fields(ReplayItem)]
+    return StreamingResponse(csv_lines(items(), columns), media_type="text/csv; charset=utf-8", headers=headers)
 
 
-def _found(visit: UserContext) -> RedriveView:
+def _get_replay(visit: UserContext) -> RedriveView:
     view = visit.app.plans.show(visit.request.path_params["id"], actor=visit.actor)
     if len(tenants := view.shown.get("tenants", ())) == 1:
         visit.about(tenants[0])
@@ -162,115 +167,126 @@ def _found(visit: UserContext) -> RedriveView:
 
 def typed(visit: UserContext, view: RedriveView) -> str:
     """Return the confirmation text that prevents accidental approval: the destination name or the delivery count."""
-    found = {group["destination"] for group in view.shown.get("groups", ()) if group["again"]}
-    return visit.called(found.pop()) if len(found) == 1 else str(view.selected)
+    destination_ids = {group["destination"] for group in view.shown.get("groups", ()) if group["again"]}
+    return visit.called(destination_ids.pop()) if len(destination_ids) == 1 else str(view.selected)
 
 
 def step(one: AuditChange) -> tuple[int, str, str, str]:
     """Format an audit entry as (time, icon, tone, text)."""
     entry = one.entry
-    icon, tone, word = _STEPS.get(entry.action, ("", "", one.did))
-    by = "" if entry.actor == "redrive" else f" by {entry.actor}"
-    itself = " automatically" if entry.actor == "redrive" and entry.action == "redrive.halt" else by
+    icon, tone, action_text = _STEPS.get(entry.action, ("", "", one.did))
+    by_actor = "" if entry.actor == "redrive" else f" by {entry.actor}"
+    attribution = " automatically" if entry.actor == "redrive" and entry.action == "redrive.halt" else by_actor
     reason = f": “{entry.reason}”" if entry.reason and entry.action != "redrive.start" else ""
-    return entry.at, icon, tone, f"{word}{itself}{reason}"
+    return entry.at, icon, tone, f"{action_text}{attribution}{reason}"
 
 
 def headline(visit: UserContext, view: RedriveView, obstacles: Sequence[Obstacle] = ()) -> Headline:
     """Summarize a replay's progress."""
-    now, progress, to = visit.now, view.progress, visit.targets(view)
-    standing = view.standing(now)
+    now, progress, target_text = visit.now, view.progress, visit.targets(view)
+    state = view.standing(now)
     noun, verb = "dead letter", "replay"
     if view.is_resend:
         noun, verb = "event", "backfill" if view.selection["backfill"] else "resend"
-    if standing is ReplayState.PLANNED:
-        many = plural(view.selected, noun)
-        asked = f"Requested by {view.author} at {clock(view.created_at, now)}: “{view.reason}”."
+    if state is ReplayState.PLANNED:
+        count_text = plural(view.selected, noun)
+        request_note = f"Requested by {view.author} at {clock(view.created_at, now)}: “{view.reason}”."
         if view.awaits_approval:
-            return Headline("todo", "warn", f"{verb.capitalize()} {many} to {to}?", asked)
-        return Headline("plan", "", f"Ready to {verb} {many} to {to}", asked)
-    if standing is ReplayState.RELEASING and all(one.stale for one in visit.app.operations.workers()):
-        waits = plural(progress.to_go + progress.under_way, "delivery")
-        title = f"No worker is running: {waits} waiting"
+            return Headline("todo", "warn", f"{verb.capitalize()} {count_text} to {target_text}?", request_note)
+        return Headline("plan", "", f"Ready to {verb} {count_text} to {target_text}", request_note)
+    if state is ReplayState.RELEASING and all(worker.stale for worker in visit.app.operations.workers()):
+        waiting_text = plural(progress.to_go + progress.under_way, "delivery")
+        title = f"No worker is running: {waiting_text} waiting"
         return Headline(
             "dead", "bad", title, f"{progress.delivered:,} delivered so far. Start a worker to send the rest."
         )
     if obstacles:
         title = f"{progress.delivered:,} of {progress.selected:,} delivered; the {verb} is delayed"
-        return Headline("pause", "warn", title, " ".join(f"{sentence(dated(one.text, now))}." for one in obstacles))
-    if standing is ReplayState.RELEASING:
-        left = round(progress.to_go * 1e6 / view.pace.per_second)
-        ends = (
-            f"; finishing at about {clock(now + left, now)}"
+        return Headline(
+            "pause", "warn", title, " ".join(f"{sentence(dated(obstacle.text, now))}." for obstacle in obstacles)
+        )
+    if state is ReplayState.RELEASING:
+        remaining_us = round(progress.to_go * 1e6 / view.pace.per_second)
+        eta_text = (
+            f"; finishing at about {clock(now + remaining_us, now)}"
             if progress.to_go
             else "; the last deliveries are in progress"
         )
-        share = f" Current failure rate: {100 * progress.failed / progress.ended:.1f}%." if progress.ended else ""
-        title = f"{progress.released:,} sent, {progress.failed:,} failed again{ends}"
-        return Headline(
-            "go", "run", title, f"The replay halts automatically if more than {view.halt_percent}% fail.{share}"
+        failure_rate_text = (
+            f" Current failure rate: {100 * progress.failed / progress.ended:.1f}%." if progress.ended else ""
         )
-    if standing is ReplayState.HALTED:
-        by = "you" if view.decided_by == visit.actor else view.decided_by
-        who = "automatically" if view.decided_by == "redrive" else f"by {by}"
-        title = f"Halted {who} at {clock(view.decided_at or now, now)}: {progress.to_go:,} not sent"
-        under = f" Deliveries in progress ({progress.under_way:,}) keep retrying." if progress.under_way else ""
+        title = f"{progress.released:,} sent, {progress.failed:,} failed again{eta_text}"
         return Headline(
-            "halt", "bad", title, f"{sentence(view.decided_why or '')}. No more {noun}s will be sent.{under}"
+            "go",
+            "run",
+            title,
+            f"The replay halts automatically if more than {view.halt_percent}% fail.{failure_rate_text}",
         )
-    ended = view.ended_at or now
-    began = f"Started at {clock(view.started_at, now)} and ended at " if view.started_at is not None else "Ended at "
-    lead = f"{began}{clock(ended, now)} ({ago(ended, now)})."
-    if standing is ReplayState.DONE:
+    if state is ReplayState.HALTED:
+        decider = "you" if view.decided_by == visit.actor else view.decided_by
+        halted_by = "automatically" if view.decided_by == "redrive" else f"by {decider}"
+        title = f"Halted {halted_by} at {clock(view.decided_at or now, now)}: {progress.to_go:,} not sent"
+        in_progress_note = (
+            f" Deliveries in progress ({progress.under_way:,}) keep retrying." if progress.under_way else ""
+        )
+        return Headline(
+            "halt", "bad", title, f"{sentence(view.decided_why or '')}. No more {noun}s will be sent.{in_progress_note}"
+        )
+    ended_at = view.ended_at or now
+    start_text = (
+        f"Started at {clock(view.started_at, now)} and ended at " if view.started_at is not None else "Ended at "
+    )
+    lead = f"{start_text}{clock(ended_at, now)} ({ago(ended_at, now)})."
+    if state is ReplayState.DONE:
         result = "published and not seen again" if view.has_imports else "delivered"
         title = f"Done: {progress.delivered:,} of {progress.selected:,} were {result}"
         title += f", {progress.failed:,} failed again" if progress.failed else ""
         return Headline("ok", "ok", title, lead)
-    title = f"{standing.capitalize()}: {progress.to_go:,} of {progress.selected:,} not sent"
+    title = f"{state.capitalize()}: {progress.to_go:,} of {progress.selected:,} not sent"
     return Headline("off", "off", title, f"{lead} Unsent {noun}s can be included in another {verb}.")
 
 
 # --- actions -----------------------------------------------------------------------------------------
 
 
-def _reason(visit: UserContext) -> str:
+def _form_reason(visit: UserContext) -> str:
     return visit.form.get("reason", "")
 
 
 def decide(visit: UserContext) -> Response:
     """Approve and start exactly the displayed plan, or reject it."""
-    view, plans = _found(visit), visit.app.plans
+    view, plans = _get_replay(visit), visit.app.plans
     if visit.form.get("decision") == "reject":
-        plans.reject(view.id, reason=_reason(visit), actor=visit.actor)
+        plans.reject(view.id, reason=_form_reason(visit), actor=visit.actor)
         return visit.go(f"/redrives/{view.id}")
     permit(visit.actor, Role.APPROVER, "approve replays")
     if not is_same_person(visit.actor, view.author):  # the author gets the self-approval error instead
-        wanted = typed(visit, view)
-        if visit.form.get("name", "").strip().replace(",", "") != wanted.replace(",", ""):  # allow 1,200
-            raise InvalidInput(f"to approve, type {wanted}", param="name")
-    plans.approve(view.id, reason=_reason(visit), actor=visit.actor, digest=visit.seen.get("digest"))
+        confirmation_text = typed(visit, view)
+        if visit.form.get("name", "").strip().replace(",", "") != confirmation_text.replace(",", ""):  # allow 1,200
+            raise InvalidInput(f"to approve, type {confirmation_text}", param="name")
+    plans.approve(view.id, reason=_form_reason(visit), actor=visit.actor, digest=visit.seen.get("digest"))
     visit.app.releases.start(view.id, actor=visit.actor, attended=True)
     return visit.go(f"/redrives/{view.id}")
 
 
 def start(visit: UserContext) -> Response:
     """Start a plan that is approved or needs no approval."""
-    view = visit.app.releases.start(_found(visit).id, actor=visit.actor, attended=True)
+    view = visit.app.releases.start(_get_replay(visit).id, actor=visit.actor, attended=True)
     return visit.go(f"/redrives/{view.id}")
 
 
 def halt(visit: UserContext) -> Response:
     """Halt the replay. Also succeeds if it is already halted or finished."""
-    view = _found(visit)
+    view = _get_replay(visit)
     try:
-        visit.app.releases.halt(view.id, reason=_reason(visit) or "halted from the console", actor=visit.actor)
+        visit.app.releases.halt(view.id, reason=_form_reason(visit) or "halted from the console", actor=visit.actor)
     except Conflict:
-        if _found(visit).state is ReplayState.RELEASING:
+        if _get_replay(visit).state is ReplayState.RELEASING:
             raise
     return visit.go(f"/redrives/{view.id}")
 
 
-def _rate(visit: UserContext) -> Rate | None:
+def _form_rate(visit: UserContext) -> Rate | None:
     text = visit.form.get("rate", "").strip()
     return Rate.parse(f"{text}/s" if text.isdecimal() else text) if text else None
 
@@ -278,21 +294,21 @@ def _rate(visit: UserContext) -> Rate | None:
 def resume(visit: UserContext) -> Response:
     """Resume the replay, optionally at a different rate."""
     view = visit.app.releases.resume(
-        _found(visit).id, reason=_reason(visit), actor=visit.actor, rate=_rate(visit), attended=True
+        _get_replay(visit).id, reason=_form_reason(visit), actor=visit.actor, rate=_form_rate(visit), attended=True
     )
     return visit.go(f"/redrives/{view.id}")
 
 
 def set_rate(visit: UserContext) -> Response:
     """Change the replay's rate, up to the planned rate."""
-    rate = _rate(visit)
+    rate = _form_rate(visit)
     if rate is None:
         raise InvalidInput("rate is required", param="rate")
-    view = visit.app.releases.set_rate(_found(visit).id, rate, reason=_reason(visit), actor=visit.actor)
+    view = visit.app.releases.set_rate(_get_replay(visit).id, rate, reason=_form_reason(visit), actor=visit.actor)
     return visit.go(f"/redrives/{view.id}")
 
 
 def end(visit: UserContext) -> Response:
     """End the replay permanently. Unsent deliveries remain dead letters."""
-    view = visit.app.releases.end(_found(visit).id, reason=_reason(visit), actor=visit.actor)
+    view = visit.app.releases.end(_get_replay(visit).id, reason=_form_reason(visit), actor=visit.actor)
     return visit.go(f"/redrives/{view.id}")

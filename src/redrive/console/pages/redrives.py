@@ -16,7 +16,7 @@ from redrive.ledger.tables.redrives import RedriveView
 from redrive.recovery.evidence import ORIGIN_DEPTH
 from redrive.recovery.preview import PlanPreview, PreviewGroup
 
-_PAGE: Final = 50
+_PAGE_SIZE: Final = 50
 _MAX_CHECKED: Final = 20
 """Maximum number of destinations checked for reported duplicates."""
 
@@ -35,68 +35,78 @@ def listed(visit: UserContext) -> Response:
     after, before = visit.given("after"), None
     if after is not None:
         before = visit.app.plans.show(after, actor=visit.actor).number
-    found = visit.app.plans.list(before=before, limit=_PAGE, actor=visit.actor)
-    going = sum(view.standing(visit.now) is ReplayState.RELEASING for view in found)
-    waiting = sum(view.awaits_approval and view.standing(visit.now) is ReplayState.PLANNED for view in found)
-    parts = [f"{plural(going, 'replay')} running"] if going else []
-    parts += [f"{waiting} awaiting approval"] if waiting else []
+    replays = visit.app.plans.list(before=before, limit=_PAGE_SIZE, actor=visit.actor)
+    running_count = sum(view.standing(visit.now) is ReplayState.RELEASING for view in replays)
+    unapproved_count = sum(view.awaits_approval and view.standing(visit.now) is ReplayState.PLANNED for view in replays)
+    parts = [f"{plural(running_count, 'replay')} running"] if running_count else []
+    parts += [f"{unapproved_count} awaiting approval"] if unapproved_count else []
     return visit.page(
         "redrives.html",
         "redrives",
         "Replays",
-        state=" ".join(view.state for view in found),
-        found=found,
+        state=" ".join(view.state for view in replays),
+        found=replays,
         title_text=", ".join(parts) or "No replays running",
         sign=lambda view: sign(view, visit.now),
         portions=portions,
-        more=found[-1].id if len(found) == _PAGE else None,
+        more=replays[-1].id if len(replays) == _PAGE_SIZE else None,
     )
 
 
 def sign(view: RedriveView, now: int) -> Badge:
     """Return a replay's status badge."""
-    standing = view.standing(now)
-    return AWAITS if view.awaits_approval and standing is ReplayState.PLANNED else REDRIVES[standing]
+    state = view.standing(now)
+    return AWAITS if view.awaits_approval and state is ReplayState.PLANNED else REDRIVES[state]
 
 
 def twice(
     visit: UserContext, groups: Iterable[PreviewGroup], seen_at: int, ambiguities: Mapping[str, int]
 ) -> PreflightCheck:
     """Check whether the replay could cause duplicate effects. ``seen_at`` is the time of the preview."""
-    doubted = [group for group in groups if group.in_doubt]
-    in_doubt, many = {group.destination for group in doubted}, sum(group.in_doubt for group in doubted)
-    if not many and Ambiguity.IDEMPOTENT in ambiguities:
+    unknown_groups = [group for group in groups if group.in_doubt]
+    destination_ids, unknown_count = (
+        {group.destination for group in unknown_groups},
+        sum(group.in_doubt for group in unknown_groups),
+    )
+    if not unknown_count and Ambiguity.IDEMPOTENT in ambiguities:
         return PreflightCheck("yes", "ok", "Safe to run again", sentence(AMBIGUITY_TEXT[Ambiguity.IDEMPOTENT]))
-    if not many:
+    if not unknown_count:
         return PreflightCheck("yes", "ok", "No earlier side effects", "No previous attempt took effect")
-    to, repeats = visit.several(in_doubt), [visit.repeats(one, seen_at) for one in list(in_doubt)[:_MAX_CHECKED]]
-    if all(group.recognised for group in doubted) and len(repeats) == len(in_doubt) and all(repeats):
-        told = f"{many:,} may have taken effect, but {to} deduplicates by ID (duplicates reported: {sum(repeats):,})"
-        return PreflightCheck("yes", "ok", "Receiver deduplicates", told)
-    errors, lower_risk = ambiguities.get(Ambiguity.ERROR_RESPONSE, 0), AMBIGUITY_TEXT[Ambiguity.ERROR_RESPONSE]
-    if errors == many:
-        return PreflightCheck("unsure", "off", f"{many:,} failed with an error response", sentence(lower_risk))
-    told = f"Earlier attempts may have taken effect, and there is no evidence of deduplication by {to}"
-    told += ". Check for side effects first, or exclude these deliveries"
-    if errors:
-        told += f". For {errors:,} more, {lower_risk}"
-    return PreflightCheck("unsure", "warn", f"{many - errors:,} may be processed twice", told)
+    target_text, duplicate_counts = (
+        visit.several(destination_ids),
+        [visit.repeats(dst_id, seen_at) for dst_id in list(destination_ids)[:_MAX_CHECKED]],
+    )
+    if (
+        all(group.recognised for group in unknown_groups)
+        and len(duplicate_counts) == len(destination_ids)
+        and all(duplicate_counts)
+    ):
+        message = f"{unknown_count:,} may have taken effect, but {target_text} deduplicates by ID (duplicates reported: {sum(duplicate_counts):,})"
+        return PreflightCheck("yes", "ok", "Receiver deduplicates", message)
+    error_count, lower_risk = ambiguities.get(Ambiguity.ERROR_RESPONSE, 0), AMBIGUITY_TEXT[Ambiguity.ERROR_RESPONSE]
+    if error_count == unknown_count:
+        return PreflightCheck("unsure", "off", f"{unknown_count:,} failed with an error response", sentence(lower_risk))
+    message = f"Earlier attempts may have taken effect, and there is no evidence of deduplication by {target_text}"
+    message += ". Check for side effects first, or exclude these deliveries"
+    if error_count:
+        message += f". For {error_count:,} more, {lower_risk}"
+    return PreflightCheck("unsure", "warn", f"{unknown_count - error_count:,} may be processed twice", message)
 
 
 def checks(visit: UserContext, found: PlanPreview, second: bool) -> Iterator[PreflightCheck]:
     """Yield a replay's pre-flight checks: whether a fix was recorded, the user's role limits, and required approval."""
-    for one in found.evidence:
-        icon, tone = ("yes", "ok") if one.ok else ("warn", "warn")
+    for evidence in found.evidence:
+        icon, tone = ("yes", "ok") if evidence.ok else ("warn", "warn")
         name = {
             "changed": "Settings changed",
             "tested": "Test succeeded",
             "deployed": "New version deployed",
             "restarted": "Workers restarted",
             ORIGIN_DEPTH: "No backlog",
-        }.get(one.name, one.name)
-        problem = "Backlog in the origin queue" if one.name == ORIGIN_DEPTH else "Not fixed yet"
-        yield PreflightCheck(icon, tone, name if one.ok else problem, sentence(dated(one.text, visit.now)))
-    if all(one.name == ORIGIN_DEPTH for one in found.evidence):
+        }.get(evidence.name, evidence.name)
+        problem = "Backlog in the origin queue" if evidence.name == ORIGIN_DEPTH else "Not fixed yet"
+        yield PreflightCheck(icon, tone, name if evidence.ok else problem, sentence(dated(evidence.text, visit.now)))
+    if all(evidence.name == ORIGIN_DEPTH for evidence in found.evidence):
         yield PreflightCheck(
             "todo",
             "warn",
@@ -110,18 +120,22 @@ def checks(visit: UserContext, found: PlanPreview, second: bool) -> Iterator[Pre
 
 def bounds(visit: UserContext, tenants: Sequence[str], selected: int) -> Iterator[PreflightCheck]:
     """Yield the checks for the number of tenants and the user's replay size limit."""
-    whose = f"All deliveries belong to {tenants[0]}" if len(tenants) == 1 else f"{len(tenants)} tenants"
+    tenant_text = f"All deliveries belong to {tenants[0]}" if len(tenants) == 1 else f"{len(tenants)} tenants"
     yield (
-        PreflightCheck("yes", "ok", "One tenant", whose)
+        PreflightCheck("yes", "ok", "One tenant", tenant_text)
         if len(tenants) == 1
-        else PreflightCheck("warn", "warn", "Several tenants", whose)
+        else PreflightCheck("warn", "warn", "Several tenants", tenant_text)
     )
-    ceiling = visit.app.recovery.ceiling(visit.actor.role)
-    if ceiling is not None:
-        fine = selected <= ceiling.deliveries
-        text = f"{selected:,} selected; your role allows {ceiling.deliveries:,} deliveries at up to {ceiling.rate}"
+    role_limit = visit.app.recovery.ceiling(visit.actor.role)
+    if role_limit is not None:
+        is_allowed = selected <= role_limit.deliveries
+        text = (
+            f"{selected:,} selected; your role allows {role_limit.deliveries:,} deliveries at up to {role_limit.rate}"
+        )
         yield PreflightCheck(
-            *(("yes", "ok") if fine else ("warn", "warn")), "Within your limits" if fine else "Over your limits", text
+            *(("yes", "ok") if is_allowed else ("warn", "warn")),
+            "Within your limits" if is_allowed else "Over your limits",
+            text,
         )
 
 

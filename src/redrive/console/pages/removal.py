@@ -11,21 +11,21 @@ from redrive.errors import InvalidInput
 
 def show(visit: UserContext) -> Response:
     """Render the preview, or the summary of a destination that is already removed."""
-    found = requested_destination(visit)
+    destination = requested_destination(visit)
     return visit.page(
         "destination-remove.html",
         "destinations",
-        found.name if found.removed else f"Remove {found.name}",
-        found=found,
-        affected=visit.app.destinations.preview_removal(found.destination_id, actor=visit.actor),
-        whose=visit.whose(found.destination_id),
+        destination.name if destination.removed else f"Remove {destination.name}",
+        found=destination,
+        affected=visit.app.destinations.preview_removal(destination.destination_id, actor=visit.actor),
+        whose=visit.whose(destination.destination_id),
     )
 
 
 def remove(visit: UserContext) -> Response:
     """Remove the destination if the user has typed its name."""
-    found = requested_destination(visit)
-    if not found.removed and visit.form.get("name", "").strip() != found.name:
-        raise InvalidInput(f"to remove the destination, type {found.name}", param="name")
-    visit.app.destinations.remove(found.destination_id, reason=visit.form.get("reason", ""), actor=visit.actor)
-    return visit.go(f"/destinations/{found.destination_id}")
+    destination = requested_destination(visit)
+    if not destination.removed and visit.form.get("name", "").strip() != destination.name:
+        raise InvalidInput(f"to remove the destination, type {destination.name}", param="name")
+    visit.app.destinations.remove(destination.destination_id, reason=visit.form.get("reason", ""), actor=visit.actor)
+    return visit.go(f"/destinations/{destination.destination_id}")

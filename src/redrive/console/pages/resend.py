@@ -46,16 +46,16 @@ def new(visit: UserContext) -> Response:
     query = {name: visit.given(name) for name in _PARAMETERS}
     preview: dict[str, Any] = {"found": None}
     try:
-        if chosen := _selection(visit):
-            found = visit.app.plans.preview(chosen, actor=visit.actor)
-            times = {"since": chosen.since, "until": chosen.until}
+        if selection := _selection(visit):
+            survey = visit.app.plans.preview(selection, actor=visit.actor)
+            times = {"since": selection.since, "until": selection.until}
             preview = {
-                "found": found,
-                "to": visit.several(group.destination for group in found.groups),
+                "found": survey,
+                "to": visit.several(group.destination for group in survey.groups),
                 "frozen": query | {name: iso(at) for name, at in times.items() if at is not None},
-                "second": visit.app.plans.rules().needs_second(found.selected),
-                "left_out": [(count, *LEFT_OUT[why]) for why, count in found.left_out.items()],
-                "takes": round(found.selected * 1e6 / RATE.per_second),
+                "second": visit.app.plans.rules().needs_second(survey.selected),
+                "left_out": [(count, *LEFT_OUT[cause]) for cause, count in survey.left_out.items()],
+                "takes": round(survey.selected * 1e6 / RATE.per_second),
             }
     except InvalidInput as exc:
         visit.error = visit.error or exc
@@ -66,18 +66,20 @@ def new(visit: UserContext) -> Response:
 def create(visit: UserContext) -> Response:
     """Create the previewed plan, and start it unless it needs approval. A double submission creates one plan."""
     filters.check_posted(visit)
-    chosen, plans = _selection(visit), visit.app.plans
-    if chosen is None:
+    selection, plans = _selection(visit), visit.app.plans
+    if selection is None:
         raise InvalidInput("choose a destination and a start time")
-    how, reason = pacing(visit), visit.form.get("reason", "")
+    replay_pacing, reason = pacing(visit), visit.form.get("reason", "")
 
-    def make() -> str:
-        found = plans.preview(chosen, actor=visit.actor)
-        if visit.seen.get("digest") != found.digest:
+    def create_plan() -> str:
+        survey = plans.preview(selection, actor=visit.actor)
+        if visit.seen.get("digest") != survey.digest:
             raise Conflict("the selection has changed since the preview", hint="review it and submit again")
-        start = visit.seen.get("action") == "send"
-        return plans.create(chosen, reason=reason, actor=visit.actor, pacing=how, seen=found, start=start).id
+        should_start = visit.seen.get("action") == "send"
+        return plans.create(
+            selection, reason=reason, actor=visit.actor, pacing=replay_pacing, seen=survey, start=should_start
+        ).id
 
     submission = (str(visit.actor), visit.asked, frozenset(visit.form.items()))
-    task = visit.late.begin([submission], make, good_s=_RESUBMIT_S, beside=False, decided=True)
+    task = visit.late.begin([submission], create_plan, good_s=_RESUBMIT_S, beside=False, decided=True)
     return visit.go(f"/redrives/{task.result()}")

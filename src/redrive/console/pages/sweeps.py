@@ -19,11 +19,11 @@ from redrive.domain.schedule import CatchUp, Schedule, instant
 from redrive.errors import InvalidInput, RedriveError
 from redrive.scheduling.schedules import OccurrenceView, ScheduleView
 
-_RUNS: Final = 14
-_LISTED: Final = 30
+_RECENT_RUNS: Final = 14
+_DEFAULT_RUNS: Final = 30
 _MAX_RUNS: Final = 1_000
-_TENANTS: Final = 200
-_ENDED: Final = {
+_MAX_TENANTS: Final = 200
+_OUTCOME_BADGES: Final = {
     "delivered": Badge("ok", "off", "complete"),
     "no_op": Badge("noop", "off", "nothing to do"),
     "dead": Badge("dead", "bad", "dead"),
@@ -31,7 +31,7 @@ _ENDED: Final = {
     "waiting": Badge("wait", "", "waiting"),
     "leased": Badge("run", "run", "running"),
 }
-_DECIDED: Final = {
+_DECISION_BADGES: Final = {
     "requested": Badge("todo", "", "requested"),
     "superseded": Badge("off", "off", "superseded by a later run"),
     "outside_window": Badge("off", "off", "missed the catch-up window"),
@@ -39,7 +39,7 @@ _DECIDED: Final = {
     "paused": Badge("pause", "warn", "paused"),
     "edited": Badge("off", "off", "skipped: schedule changed"),
 }
-_WHY: Final = {
+_DECISION_REASONS: Final = {
     "requested": "waiting for a worker to start it",
     "superseded": "a later run replaced it",
     "outside_window": "it was older than the catch-up window",
@@ -49,8 +49,8 @@ _WHY: Final = {
 }
 """Reasons that a scheduled time has no run."""
 SOME_DEAD: Final = Badge("dead", "bad", "partly failed")
-_DID_NOT: Final = Badge("noop", "off", "did not run")
-_STATES: Final = {
+_DID_NOT_RUN: Final = Badge("noop", "off", "did not run")
+_STATE_BADGES: Final = {
     "dead": Badge("dead", "bad", "dead"),
     "running": Badge("run", "run", "running"),
     "waiting": Badge("wait", "", "waiting"),
@@ -63,7 +63,7 @@ _STATES: Final = {
     "empty": Badge("noop", "off", "nothing to do"),
     "gone": Badge("noop", "off", "nothing to do: tenant removed"),
 }
-_STATE_ORDER: Final = list(_STATES)
+_STATE_ORDER: Final = list(_STATE_BADGES)
 
 
 class ScheduleRow(NamedTuple):
@@ -94,8 +94,8 @@ class RunSummary(NamedTuple):
 def sign(one: OccurrenceView) -> Badge:
     """Return a scheduled run's status badge."""
     if one.decision == "run":
-        return _ENDED.get(one.disposition or "delivered", _ENDED["delivered"])
-    return _DECIDED.get(one.decision, _DECIDED["edited"])
+        return _OUTCOME_BADGES.get(one.disposition or "delivered", _OUTCOME_BADGES["delivered"])
+    return _DECISION_BADGES.get(one.decision, _DECISION_BADGES["edited"])
 
 
 def stands(one: SweepView) -> Badge:
@@ -111,139 +111,141 @@ def stands(one: SweepView) -> Badge:
     return Badge("ok", "off", "complete") if one.ended_at is not None else Badge("run", "run", "running")
 
 
-def _disabled_reason(one: SweepView) -> str | None:
+def _disabled_reason(sweep: SweepView) -> str | None:
     """Explain a sweep that left rows because its policy was disabled or changed."""
-    if one.ended_at is None or not one.disabled:
+    if sweep.ended_at is None or not sweep.disabled:
         return None
-    return f"the policy was disabled or changed before {plural(one.disabled, 'partition')} finished"
+    return f"the policy was disabled or changed before {plural(sweep.disabled, 'partition')} finished"
 
 
 def listed(visit: UserContext) -> Response:
     """List schedules, their runs and sweeps."""
     permit(visit.actor, Role.VIEWER, "view schedules", None)
-    schedules, last = visit.app.schedules, _last(visit)
-    found: Sequence[SweepView] = ()
-    missing: RedriveError | None = None
+    schedules, run_limit = visit.app.schedules, _parse_run_limit(visit)
+    sweeps: Sequence[SweepView] = ()
+    load_error: RedriveError | None = None
     try:
-        found = visit.app.sweeps.latest(limit=last)
+        sweeps = visit.app.sweeps.latest(limit=run_limit)
     except RedriveError as exc:  # the application database can be unavailable while the ledger is up
-        missing = exc
-    known = schedules.list()
-    past = {one.name: schedules.history(one.name, limit=max(last, _RUNS)) for one in known}
-    rules = {one.name: schedules.rules(one.name) for one in known}
-    lines = [_line(visit, one, past[one.name], rules[one.name]) for one in known]
-    broken = {one.id: visit.app.sweeps.describe_failure(one) if one.problem else None for one in found}
-    runs = _runs(past, found, broken, rules)
+        load_error = exc
+    views = schedules.list()
+    histories = {view.name: schedules.history(view.name, limit=max(run_limit, _RECENT_RUNS)) for view in views}
+    rules = {view.name: schedules.rules(view.name) for view in views}
+    rows = [_schedule_row(visit, view, histories[view.name], rules[view.name]) for view in views]
+    failures = {sweep.id: visit.app.sweeps.describe_failure(sweep) if sweep.problem else None for sweep in sweeps}
+    runs = _merge_runs(histories, sweeps, failures, rules)
     return visit.page(
         "sweeps.html",
         "sweeps",
         "Sweeps",
-        headline=_headline(lines, next((run for run in runs if run.sign is SOME_DEAD), None), found),
-        lines=lines,
-        runs=runs[:last],
-        more=min(last * 4, _MAX_RUNS) if len(runs) >= last < _MAX_RUNS else None,
-        missing=missing,
+        headline=_headline(rows, next((run for run in runs if run.sign is SOME_DEAD), None), sweeps),
+        lines=rows,
+        runs=runs[:run_limit],
+        more=min(run_limit * 4, _MAX_RUNS) if len(runs) >= run_limit < _MAX_RUNS else None,
+        missing=load_error,
         sign=sign,
         took=took,
     )
 
 
-def _last(visit: UserContext) -> int:
+def _parse_run_limit(visit: UserContext) -> int:
     """Parse the ``last`` parameter: the number of runs to list."""
-    text = visit.given("last") or str(_LISTED)
+    text = visit.given("last") or str(_DEFAULT_RUNS)
     if not text.isdecimal() or not 1 <= int(text[:9]) <= _MAX_RUNS:
         raise InvalidInput(f"last must be a whole number from 1 to {_MAX_RUNS}", param="last")
     return int(text)
 
 
-def _unfinished(visit: UserContext, rules: Schedule | None) -> dict[int, Badge]:
+def _unfinished_sweeps(visit: UserContext, rules: Schedule | None) -> dict[int, Badge]:
     """Return the state of a schedule's recent sweeps that are not complete, by due time."""
     if rules is None or rules.handler != SWEEP:
         return {}
     try:
-        found = visit.app.sweeps.latest(rules.payload.get("policy"), _LISTED)
+        sweeps = visit.app.sweeps.latest(rules.payload.get("policy"), _DEFAULT_RUNS)
     except RedriveError:  # the page reports an unreachable database separately
         return {}
-    return {one.due_at: stands(one) for one in found if not one.is_whole}
+    return {sweep.due_at: stands(sweep) for sweep in sweeps if not sweep.is_whole}
 
 
-def _line(visit: UserContext, one: ScheduleView, past: Sequence[OccurrenceView], rules: Schedule | None) -> ScheduleRow:
-    unfinished = _unfinished(visit, rules)
-    succeeded = (run.due_at for run in past[:_RUNS] if run.disposition in ("delivered", "no_op"))
-    complete = next((due_at for due_at in succeeded if due_at not in unfinished), None)
-    missed = None
+def _schedule_row(
+    visit: UserContext, schedule: ScheduleView, history: Sequence[OccurrenceView], rules: Schedule | None
+) -> ScheduleRow:
+    unfinished = _unfinished_sweeps(visit, rules)
+    success_times = (run.due_at for run in history[:_RECENT_RUNS] if run.disposition in ("delivered", "no_op"))
+    complete_at = next((due_at for due_at in success_times if due_at not in unfinished), None)
+    catch_up_text = None
     if rules is not None:
-        what = {CatchUp.LATEST: "run the latest", CatchUp.ALL: "run all", CatchUp.SKIP: "skip"}
-        missed = what[rules.catch_up]
-        missed += "" if rules.catch_up is CatchUp.SKIP else f", up to {lasting(rules.window_us)} late"
-    return ScheduleRow(one, past[:_RUNS][::-1], complete, missed, unfinished)
+        catch_up_labels = {CatchUp.LATEST: "run the latest", CatchUp.ALL: "run all", CatchUp.SKIP: "skip"}
+        catch_up_text = catch_up_labels[rules.catch_up]
+        catch_up_text += "" if rules.catch_up is CatchUp.SKIP else f", up to {lasting(rules.window_us)} late"
+    return ScheduleRow(schedule, history[:_RECENT_RUNS][::-1], complete_at, catch_up_text, unfinished)
 
 
-def _runs(
-    past: Mapping[str, Sequence[OccurrenceView]],
-    found: Sequence[SweepView],
-    broken: Mapping[str, str | None],
+def _merge_runs(
+    histories: Mapping[str, Sequence[OccurrenceView]],
+    sweeps: Sequence[SweepView],
+    failures: Mapping[str, str | None],
     rules: Mapping[str, Schedule | None],
 ) -> list[RunSummary]:
     """Merge scheduled runs and sweeps, newest first. A run that started a sweep is listed as that sweep."""
     runs = [
         RunSummary(
-            one.due_at,
-            one.id,
-            SOME_DEAD if broken[one.id] else stands(one),
+            sweep.due_at,
+            sweep.id,
+            SOME_DEAD if failures[sweep.id] else stands(sweep),
             None,
-            one,
-            _disabled_reason(one) or one.problem,
+            sweep,
+            _disabled_reason(sweep) or sweep.problem,
         )
-        for one in found
+        for sweep in sweeps
     ]
-    swept = {one.id for one in found}
-    for name in past:
-        known = rules[name]
-        policy = known.payload.get("policy") if known is not None and known.handler == SWEEP else name
-        for one in past[name]:
-            if f"{policy}:{instant(one.due_at)}" in swept:
+    sweep_ids = {sweep.id for sweep in sweeps}
+    for name in histories:
+        schedule = rules[name]
+        policy = schedule.payload.get("policy") if schedule is not None and schedule.handler == SWEEP else name
+        for occurrence in histories[name]:
+            if f"{policy}:{instant(occurrence.due_at)}" in sweep_ids:
                 continue
-            ran = one.decision in ("run", "requested")
+            did_run = occurrence.decision in ("run", "requested")
             runs.append(
                 RunSummary(
-                    one.due_at,
-                    f"{name}:{instant(one.due_at)}",
-                    sign(one) if ran else _DID_NOT,
-                    one.delivery,
+                    occurrence.due_at,
+                    f"{name}:{instant(occurrence.due_at)}",
+                    sign(occurrence) if did_run else _DID_NOT_RUN,
+                    occurrence.delivery,
                     None,
-                    _WHY.get(one.decision),
+                    _DECISION_REASONS.get(occurrence.decision),
                 )
             )
     return sorted(runs, key=lambda run: (-run.at, run.name))
 
 
-def _headline(lines: Sequence[ScheduleRow], broken: RunSummary | None, sweeps: Sequence[SweepView]) -> Headline:
-    dead = [one.schedule.name for one in lines if one.runs and sign(one.runs[-1]).tone == "bad"]
-    idle = [one.schedule.name for one in lines if not one.schedule.live and one.schedule.paused_at is None]
-    if broken is not None:
-        lead = f"{sentence(broken.why or '')}. The failed partition will not be retried automatically."
-        return Headline("dead", "bad", f"Sweep {broken.name} partly failed", lead)
-    for latest in {one.policy: one for one in reversed(sweeps)}.values():
+def _headline(rows: Sequence[ScheduleRow], failed_run: RunSummary | None, sweeps: Sequence[SweepView]) -> Headline:
+    failed_names = [row.schedule.name for row in rows if row.runs and sign(row.runs[-1]).tone == "bad"]
+    unserved_names = [row.schedule.name for row in rows if not row.schedule.live and row.schedule.paused_at is None]
+    if failed_run is not None:
+        lead = f"{sentence(failed_run.why or '')}. The failed partition will not be retried automatically."
+        return Headline("dead", "bad", f"Sweep {failed_run.name} partly failed", lead)
+    for latest in {sweep.policy: sweep for sweep in reversed(sweeps)}.values():
         if latest.problem is not None:
             state = "awaits confirmation" if latest.awaits_confirmation else "is incomplete"
             return Headline("warn", "warn", f"{latest.id} {state}", f"{sentence(latest.problem)}.")
-    if not lines:
+    if not rows:
         return Headline("todo", "", "No schedules yet", "Define a schedule in code or in redrive.toml.")
-    if dead:
-        title = f"The last run of {', '.join(dead[:3])} failed"
+    if failed_names:
+        title = f"The last run of {', '.join(failed_names[:3])} failed"
         return Headline(
             "dead", "bad", title, "Failed runs are dead letters and are not retried. The next run starts as scheduled."
         )
-    if idle:
+    if unserved_names:
         return Headline(
             "warn",
             "warn",
-            f"No running worker has {', '.join(idle[:3])}",
+            f"No running worker has {', '.join(unserved_names[:3])}",
             "A schedule runs only while a worker that defines it is running.",
         )
     return Headline(
-        "ok", "off", f"{plural(len(lines), 'schedule')}, no problems found", "Select a run to view its delivery."
+        "ok", "off", f"{plural(len(rows), 'schedule')}, no problems found", "Select a run to view its delivery."
     )
 
 
@@ -257,26 +259,26 @@ def show(visit: UserContext) -> Response:
     permit(visit.actor, Role.VIEWER, "view sweeps", None)
     sweeps = visit.app.sweeps
     view = sweeps.show(visit.request.path_params["id"])
-    rule = sweeps.policy(view.policy)
+    policy = sweeps.policy(view.policy)
     totals = dict.fromkeys(("eligible", "deleted", "held", "narrowed", "failed", "remaining"), 0)
-    ended = Counter[str]()
-    tenants = _worst(sweeps.tenants(view.id), totals, ended)
-    broken = tenants[0] if tenants and tenants[0].state == "dead" else None
+    state_counts = Counter[str]()
+    tenants = _worst_tenants(sweeps.tenants(view.id), totals, state_counts)
+    failed_tenant = tenants[0] if tenants and tenants[0].state == "dead" else None
     return visit.page(
         "sweep.html",
         "sweeps",
         view.id,
         state=stands(view).word,
         view=view,
-        rule=rule,
+        rule=policy,
         receipts=sweeps.receipts(view.id),
-        headline=_sweep_headline(view, broken, visit.now, deletes=rule.deletes),
+        headline=_sweep_headline(view, failed_tenant, visit.now, deletes=policy.deletes),
         tenants=tenants,
         totals=totals,
-        broken=broken,
-        gone=ended["gone"],
+        broken=failed_tenant,
+        gone=state_counts["gone"],
         took=took(view),
-        states=_STATES,
+        states=_STATE_BADGES,
         admin=visit.may(Role.ADMIN),
     )
 
@@ -288,42 +290,42 @@ def confirm(visit: UserContext) -> Response:
     return visit.go(f"/sweeps/{sweep}")
 
 
-def _worst(found: Iterable[TenantView], totals: dict[str, int], states: Counter[str]) -> list[TenantView]:
+def _worst_tenants(tenants: Iterable[TenantView], totals: dict[str, int], states: Counter[str]) -> list[TenantView]:
     """Return the tenants to list on a sweep's page: those with problems first, then those with the most expired rows.
 
     Also add every tenant's row counts to ``totals``, and count its state in ``states``.
     """
 
-    def counted() -> Iterable[TenantView]:
-        for one in found:
+    def tally_tenants() -> Iterable[TenantView]:
+        for view in tenants:
             for name in totals:
-                totals[name] += getattr(one, name)
-            states[one.state] += 1
-            yield one
+                totals[name] += getattr(view, name)
+            states[view.state] += 1
+            yield view
 
     return heapq.nsmallest(
-        _TENANTS, counted(), key=lambda one: (_STATE_ORDER.index(one.state), -one.eligible, one.tenant)
+        _MAX_TENANTS, tally_tenants(), key=lambda view: (_STATE_ORDER.index(view.state), -view.eligible, view.tenant)
     )
 
 
-def _sweep_headline(view: SweepView, broken: TenantView | None, now: int, *, deletes: bool) -> Headline:
-    rows = (
+def _sweep_headline(view: SweepView, failed_tenant: TenantView | None, now: int, *, deletes: bool) -> Headline:
+    rows_text = (
         f"{plural(view.deleted, 'row')} older than {clock(view.cutoff_at, now)} {'deleted' if deletes else 'updated'}"
     )
-    held = f", {plural(view.held, 'row')} kept under legal hold" if view.held else ""
+    held_text = f", {plural(view.held, 'row')} kept under legal hold" if view.held else ""
     if view.cancelled_at is not None:
         title = f"Cancelled by {view.cancelled_by} at {clock(view.cancelled_at, now)}"
-        return Headline("off", "warn", title, f"{view.cancelled_why}. {rows}{held}.")
-    if broken is not None:
-        done = f"{view.done:,} of {plural(view.partitions, 'partition')} done"
-        return Headline("dead", "bad", f"{done}; {broken.tenant} failed", f"{rows}{held}.")
+        return Headline("off", "warn", title, f"{view.cancelled_why}. {rows_text}{held_text}.")
+    if failed_tenant is not None:
+        progress_text = f"{view.done:,} of {plural(view.partitions, 'partition')} done"
+        return Headline("dead", "bad", f"{progress_text}; {failed_tenant.tenant} failed", f"{rows_text}{held_text}.")
     if view.awaits_confirmation:
         return Headline("pause", "warn", "Awaiting confirmation", f"{sentence(view.problem or '')}.")
     if view.problem is not None and not view.disabled:
-        return Headline("warn", "warn", f"Incomplete: {view.problem}", f"{rows}{held}.")
+        return Headline("warn", "warn", f"Incomplete: {view.problem}", f"{rows_text}{held_text}.")
     if view.ended_at is None:
         title = f"{view.done:,} of {plural(view.partitions, 'partition')} done"
-        return Headline("run", "run", title, f"Started {ago(view.began_at, now)}. {rows}{held}.")
-    if (off := _disabled_reason(view)) is not None:
-        return Headline("off", "warn", f"Incomplete: {off}", f"{rows}{held}.")
-    return Headline("ok", "off", f"Done: {rows}", f"Finished in {took(view)}{held}.")
+        return Headline("run", "run", title, f"Started {ago(view.began_at, now)}. {rows_text}{held_text}.")
+    if (disabled_reason := _disabled_reason(view)) is not None:
+        return Headline("off", "warn", f"Incomplete: {disabled_reason}", f"{rows_text}{held_text}.")
+    return Headline("ok", "off", f"Done: {rows_text}", f"Finished in {took(view)}{held_text}.")

@@ -22,41 +22,43 @@ RUNNING, SILENT, GONE = (
 def listed(visit: UserContext) -> Response:
     """List the workers that have not shut down cleanly."""
     permit(visit.actor, Role.VIEWER, "view workers", None)
-    found, now = visit.app.operations.workers(), visit.now
-    figures = Insight(visit.app.ledger).statistics()
-    well = [one for one in found if not one.silent]
+    workers, now = visit.app.operations.workers(), visit.now
+    statistics = Insight(visit.app.ledger).statistics()
+    healthy_workers = [worker for worker in workers if not worker.silent]
     unserved = Overview(visit.app.ledger).unserved()
-    times = [(one.next_at, one.name) for one in visit.app.schedules.list() if one.paused_at is None]
-    lost = next((one for one in found if one.silent), None)
-    if not found:
+    next_runs = [
+        (schedule.next_at, schedule.name) for schedule in visit.app.schedules.list() if schedule.paused_at is None
+    ]
+    silent_worker = next((worker for worker in workers if worker.silent), None)
+    if not workers:
         headline = Headline(
             "dead", "bad", "No worker is running", "Nothing will be delivered until you start a worker."
         )
-    elif lost is not None:
-        seen = f"one on {lost.host} was last seen {ago(lost.seen_at, now)}"
-        title = f"{len(well)} of {len(found)} workers {'is' if len(well) == 1 else 'are'} healthy; {seen}"
-        if not well:
-            title = f"No worker is healthy; {seen}"
+    elif silent_worker is not None:
+        last_seen_text = f"one on {silent_worker.host} was last seen {ago(silent_worker.seen_at, now)}"
+        title = f"{len(healthy_workers)} of {len(workers)} workers {'is' if len(healthy_workers) == 1 else 'are'} healthy; {last_seen_text}"
+        if not healthy_workers:
+            title = f"No worker is healthy; {last_seen_text}"
         lead = "When its leases expire, its attempts are recorded as unknown and other workers take over."
         headline = Headline("warn", "warn", title, lead)
     elif unserved:
         title = f"No running worker executes {', '.join(unserved[:5])}"
         headline = Headline("warn", "warn", title, "Deliveries will wait until a worker with their handler starts.")
     else:
-        title = f"{plural(len(found), 'worker')} {'is' if len(found) == 1 else 'are'} running"
+        title = f"{plural(len(workers), 'worker')} {'is' if len(workers) == 1 else 'are'} running"
         headline = Headline("ok", "off", title, "Every worker sent a heartbeat in the last 90 seconds.")
     return visit.page(
         "workers.html",
         "workers",
         "Workers",
-        state=str(len(found)),
-        found=found,
+        state=str(len(workers)),
+        found=workers,
         headline=headline,
-        figures=figures,
+        figures=statistics,
         unserved=unserved,
-        next_run=min(times, default=None),
+        next_run=min(next_runs, default=None),
         sign=sign,
-        lost=lost,
+        lost=silent_worker,
     )
 
 

@@ -35,16 +35,16 @@ class DjangoRedrive(Redrive):
         self.config = config
         self.was_used = False
         """Whether a test ledger needs emptying, which is too slow to do after every test."""
-        self._configured_name = self._name
-        self._followed: tuple[object, bool] | None = None
-        self._following = threading.RLock()
+        self._configured_name = self._database_name
+        self._last_database_state: tuple[object, bool] | None = None
+        self._database_lock = threading.RLock()
         self._shared_url: str | None = None
         super().__init__("", environment=config.environment, **config.options)
         self._worker = replace(self._worker, solo_app=self._worker.solo_app or WORKER_APP)
         self.hooks.on_worker_start(self._prepare_connections)
 
     def _begin_anew(self) -> None:
-        self._following = threading.RLock()
+        self._database_lock = threading.RLock()
         super()._begin_anew()
 
     @property
@@ -69,13 +69,13 @@ class DjangoRedrive(Redrive):
             prepare_connections(settings.thread_limit if has_threads else 0)
 
     @property
-    def _name(self) -> object:
+    def _database_name(self) -> object:
         return connections.settings[self.config.database]["NAME"]
 
     @property
     def has_test_database(self) -> bool:
         """Whether a test runner has replaced the configured database."""
-        return is_testing() and self._name != self._configured_name
+        return is_testing() and self._database_name != self._configured_name
 
     @property
     def url(self) -> str:
@@ -109,18 +109,18 @@ class DjangoRedrive(Redrive):
 
     def _follow_database(self) -> None:
         """Move to the current database. Test runners rename it without sending a signal."""
-        state = (self._name, is_testing())
-        with self._following:
-            if state == self._followed:
+        state = (self._database_name, is_testing())
+        with self._database_lock:
+            if state == self._last_database_state:
                 return
             # A run with only SimpleTestCase creates no test database, and must not reach the real ledger.
             is_off_limits = is_testing() and not self.has_test_database
-            shared = None if is_off_limits else ledger_url(self.connection, self.config.ledger_parameters)
-            self._followed, self._shared_url = state, shared
+            shared_url = None if is_off_limits else ledger_url(self.connection, self.config.ledger_parameters)
+            self._last_database_state, self._shared_url = state, shared_url
             self.rejections = RejectionCounter()  # or close() would write their counts to the previous ledger
             self.close()
-            self.url = shared or sqlite_url(temporary_database())
-            if shared is None:
+            self.url = shared_url or sqlite_url(temporary_database())
+            if shared_url is None:
                 self.init()
 
     def current_transaction(self) -> Any:
@@ -129,16 +129,16 @@ class DjangoRedrive(Redrive):
         is_shared = self._shared_url is not None and url.startswith(self._shared_url)  # a sandbox appends its schema
         return connection if is_shared and connection.in_atomic_block else None
 
-    def _take(self, order: WriteRequest[T], connection: Any) -> T:
+    def _submit(self, order: WriteRequest[T], connection: Any) -> T:
         if connection is None and (connection := self.current_transaction()) is not None and order.path == self.path:
             order = replace(order, path=self._path_of(connection))
-        return super()._take(order, connection)
+        return super()._submit(order, connection)
 
-    async def _take_async(self, order: WriteRequest[T], connection: Any) -> T:
+    async def _submit_async(self, order: WriteRequest[T], connection: Any) -> T:
         # Async code is in a transaction if a sync caller opened one around async_to_sync().
         if connection is None and await sync_to_async(self.current_transaction)() is not None:
-            return await sync_to_async(self._take)(order, None)
-        return await super()._take_async(order, connection)
+            return await sync_to_async(self._submit)(order, None)
+        return await super()._submit_async(order, connection)
 
     def remove_handler(self, name: str) -> None:
         """Unregister a handler, if it exists, so that it can be registered with other options."""

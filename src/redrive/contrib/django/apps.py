@@ -33,8 +33,8 @@ class RedriveConfig(AppConfig):  # type: ignore[misc]
 def _migrate_ledger(using: str, verbosity: int, stdout: Any = None, **_: object) -> None:
     if using != app.config.database:
         return
-    if (steps := app.init()) and verbosity:
-        (stdout or sys.stdout).write(f"Migrated redrive's ledger to {steps[-1]}.\n")
+    if (migrations := app.init()) and verbosity:
+        (stdout or sys.stdout).write(f"Migrated redrive's ledger to {migrations[-1]}.\n")
     test_database.disconnect_when_needed()
 
 

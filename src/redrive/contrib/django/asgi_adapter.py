@@ -21,10 +21,10 @@ MAX_IN_MEMORY: Final = 1024 * 1024
 
 def call_asgi(application: ASGIApp, request: HttpRequest, root_path: str, *, user: object) -> HttpResponseBase:
     """Return the response of an application that is mounted at ``root_path``."""
-    scope = {**_scope(request), "root_path": root_path, "user": user}
+    scope = {**_build_scope(request), "root_path": root_path, "user": user}
     with contextlib.ExitStack() as cleanup:
         body = cleanup.enter_context(SpooledTemporaryFile(MAX_IN_MEMORY))
-        start = async_to_sync(_exchange)(application, scope, request.body, body)
+        start = async_to_sync(_run_application)(application, scope, request.body, body)
         size = body.tell()
         body.seek(0)
         if size <= MAX_IN_MEMORY:
@@ -33,7 +33,7 @@ def call_asgi(application: ASGIApp, request: HttpRequest, root_path: str, *, use
             response = FileResponse(body, status=start["status"])
             cleanup.pop_all()  # the response closes the file
             if isinstance(request, ASGIRequest):  # Django would read a sync iterator into memory
-                response.streaming_content = _chunks(body)
+                response.streaming_content = _read_chunks(body)
     for name, value in start["headers"]:
         if name == b"set-cookie":
             response.cookies.load(value.decode("latin-1"))
@@ -42,7 +42,7 @@ def call_asgi(application: ASGIApp, request: HttpRequest, root_path: str, *, use
     return response
 
 
-def _scope(request: HttpRequest) -> dict[str, Any]:
+def _build_scope(request: HttpRequest) -> dict[str, Any]:
     headers = {name.lower(): str(value) for name, value in request.headers.items()} | {"host": request.get_host()}
     return {
         "type": "http",
@@ -55,22 +55,22 @@ def _scope(request: HttpRequest) -> dict[str, Any]:
     }
 
 
-async def _exchange(application: ASGIApp, scope: Scope, posted: bytes, body: IO[bytes]) -> Message:
+async def _run_application(application: ASGIApp, scope: Scope, request_body: bytes, body: IO[bytes]) -> Message:
     """Write the response's body to ``body``, and return its status and headers."""
     incoming: asyncio.Queue[Message] = asyncio.Queue()
-    incoming.put_nowait({"type": "http.request", "body": posted})
-    start: Message = {}
+    incoming.put_nowait({"type": "http.request", "body": request_body})
+    start_message: Message = {}
 
     async def send(message: Message) -> None:
         if message["type"] == "http.response.start":
-            start.update(message)
+            start_message.update(message)
         else:
             body.write(message.get("body", b""))
 
     await application(scope, incoming.get, send)
-    return start
+    return start_message
 
 
-async def _chunks(body: IO[bytes]) -> AsyncIterator[bytes]:
+async def _read_chunks(body: IO[bytes]) -> AsyncIterator[bytes]:
     while chunk := await asyncio.to_thread(body.read, MAX_IN_MEMORY):
         yield chunk

@@ -25,9 +25,9 @@ class Config:
 
 def read_config() -> Config:
     """Read and validate the setting."""
-    given = getattr(settings, "REDRIVE", {})
-    check_keys("REDRIVE", given, [each.name.upper() for each in fields(Config)])
-    config = Config(**{key.lower(): value for key, value in given.items()})
+    values = getattr(settings, "REDRIVE", {})
+    check_keys("REDRIVE", values, [spec.name.upper() for spec in fields(Config)])
+    config = Config(**{key.lower(): value for key, value in values.items()})
     if config.database != "default" and config.database not in settings.DATABASES:
         raise ImproperlyConfigured(f"REDRIVE['DATABASE'] must be one of: {', '.join(settings.DATABASES)}")
     if isinstance(config.task_modules, str):

@@ -25,10 +25,10 @@ def disconnect_when_needed() -> None:
     """
     creation = app.connection.creation
     for name in {"clone_test_db", "destroy_test_db"} - vars(creation).keys():
-        setattr(creation, name, partial(_disconnected, getattr(creation, name)))
+        setattr(creation, name, partial(_call_after_disconnect, getattr(creation, name)))
 
 
-def _disconnected(method: Callable[..., object], *args: Any, **kwargs: Any) -> object:
+def _call_after_disconnect(method: Callable[..., object], *args: Any, **kwargs: Any) -> object:
     app.close()
     app.connection.close()
     return method(*args, **kwargs)

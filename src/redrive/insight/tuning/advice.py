@@ -18,7 +18,7 @@ from redrive.ledger.times import span, utc
 TARGET: Final = 0.99
 _MIN_AGE_US: Final = HOUR
 """Never lower ``max_age`` below this, so that deliveries outlast a deployment, an expired lease or an open breaker."""
-_PLATEAU: Final = 3
+_PLATEAU_ATTEMPTS: Final = 3
 """Attempts that must be observed beyond a cap before the remaining failures are considered persistent."""
 _BLOCKED_SHARE: Final = 0.25
 """Warn if blocked retries account for more than this share of the time between attempts."""
@@ -83,17 +83,17 @@ def advise(recovery: RecoveryEstimate, target: float = TARGET, touch_cost: int =
     """
     attempts = recovery.attempt_curve.reaches(target)
     caveats = tuple(_evidence_caveats(recovery))
-    if objection := _too_little(recovery) or _cut_off(recovery, attempts, target):
+    if objection := _check_sample_size(recovery) or _check_cut_off(recovery, attempts, target):
         return Advice(*objection, None, caveats)
-    budget = _budget(recovery, _cheapest(recovery, attempts, touch_cost), target)
+    budget = _build_budget(recovery, _cheapest_cap(recovery, attempts, touch_cost), target)
     summary = (
         f"Counting each incident once, {budget.max_attempts} attempts capture {budget.captured:.1%} of recoveries, "
         f"with a backoff ceiling of {span(budget.cap_us)} and an age budget of {span(budget.max_age_us)}."
     )
-    return Advice(AdviceVerdict.RECOMMENDED, summary, budget, (*_risks(recovery, budget, target), *caveats))
+    return Advice(AdviceVerdict.RECOMMENDED, summary, budget, (*_risk_caveats(recovery, budget, target), *caveats))
 
 
-def _too_little(recovery: RecoveryEstimate) -> tuple[AdviceVerdict, str] | None:
+def _check_sample_size(recovery: RecoveryEstimate) -> tuple[AdviceVerdict, str] | None:
     """Explain why there are too few observations, or return None if there are enough."""
     if not recovery.history.totals.failed_first:
         return AdviceVerdict.NO_RETRYABLE_FAILURES, "Cannot tell: no retryable failure has used an attempt."
@@ -110,34 +110,36 @@ def _too_little(recovery: RecoveryEstimate) -> tuple[AdviceVerdict, str] | None:
     )
 
 
-def _cut_off(recovery: RecoveryEstimate, attempts: int, target: float) -> tuple[AdviceVerdict, str] | None:
+def _check_cut_off(recovery: RecoveryEstimate, attempts: int, target: float) -> tuple[AdviceVerdict, str] | None:
     """Explain why unobserved recoveries could change the result, or return None if they are unlikely to."""
     curve = recovery.attempt_curve
-    tolerated = curve.recovered[-1] * (1 / target - 1) + EPSILON
-    replayed = expired = 0.0
+    tolerance = curve.recovered[-1] * (1 / target - 1) + EPSILON
+    replayed_share = expired_share = 0.0
     exhausted_at = 0
     for failure, weight in recovery.weighted():
         if failure.fate in EXHAUSTED:
             exhausted_at = max(exhausted_at, failure.attempts)
-            replayed += weight * failure.replayed
-            expired += weight * (failure.fate == RetryResult.EXPIRED and failure.attempts < attempts + _PLATEAU)
-    if replayed > tolerated:
+            replayed_share += weight * failure.replayed
+            expired_share += weight * (
+                failure.fate == RetryResult.EXPIRED and failure.attempts < attempts + _PLATEAU_ATTEMPTS
+            )
+    if replayed_share > tolerance:
         return AdviceVerdict.CUT_OFF, (
-            f"Cannot tell: the history is cut off by the retry budget. {replayed:.1%} of failed deliveries exhausted "
+            f"Cannot tell: the history is cut off by the retry budget. {replayed_share:.1%} of failed deliveries exhausted "
             "it and succeeded when replayed. Unless they needed a manual fix, raise max_attempts and max_age."
         )
-    if expired > tolerated:
+    if expired_share > tolerance:
         return AdviceVerdict.CUT_OFF, (
-            f"Cannot tell: the history is cut off by the age budget. {expired:.1%} of failed deliveries expired before "
+            f"Cannot tell: the history is cut off by the age budget. {expired_share:.1%} of failed deliveries expired before "
             "recovery levelled off. Raise max_age and collect more history."
         )
-    if curve.unresolved <= tolerated or exhausted_at >= attempts + _PLATEAU:
+    if curve.unresolved <= tolerance or exhausted_at >= attempts + _PLATEAU_ATTEMPTS:
         return None
     if exhausted_at == recovery.last_attempt:
         return AdviceVerdict.CUT_OFF, (
             f"Cannot tell: the history is cut off at attempt {exhausted_at}, before recovery levelled off, with "
             f"{curve.unresolved:.1%} of failed deliveries still failing. Raise max_attempts to at least "
-            f"{attempts + _PLATEAU} and collect more history."
+            f"{attempts + _PLATEAU_ATTEMPTS} and collect more history."
         )
     return AdviceVerdict.UNFINISHED, (
         f"Cannot tell yet: {curve.unresolved:.1%} of failed deliveries are still pending, or were stopped, and may "
@@ -145,52 +147,54 @@ def _cut_off(recovery: RecoveryEstimate, attempts: int, target: float) -> tuple[
     )
 
 
-def _cheapest(recovery: RecoveryEstimate, minimum: int, touch_cost: int) -> int:
+def _cheapest_cap(recovery: RecoveryEstimate, minimum: int, touch_cost: int) -> int:
     """Return the attempt cap, from ``minimum`` up, with the lowest total cost of attempts and dead letters."""
-    made, recovered = recovery.counts.at_risk(), recovery.counts.recovered
+    attempt_counts, recovered = recovery.counts.at_risk(), recovery.counts.recovered
     caps = range(minimum, recovery.last_attempt + 1)
-    return min(caps, key=lambda cap: sum(made[: cap + 1]) + touch_cost * sum(recovered[cap + 1 :]))
+    return min(caps, key=lambda cap: sum(attempt_counts[: cap + 1]) + touch_cost * sum(recovered[cap + 1 :]))
 
 
-def _budget(recovery: RecoveryEstimate, attempts: int, target: float) -> RecommendedBudget:
+def _build_budget(recovery: RecoveryEstimate, attempts: int, target: float) -> RecommendedBudget:
     """Complete an attempt cap with the smallest backoff ceiling and age budget that lose none of its recoveries."""
     totals, curve = recovery.history.totals, recovery.attempt_curve
-    observed = max(recovery.policies.values(), key=lambda policy: policy.max_attempts)
+    observed_policy = max(recovery.policies.values(), key=lambda policy: policy.max_attempts)
     # A lower ceiling would move attempts earlier, to times at which the history does not show that they succeed.
-    ceiling = max(observed.delay(attempts - 1, 1.0), recovery.policy.floor)
-    schedule = _backoff(observed, attempts, 1.0) + attempts * totals.longest_attempt_us
-    oldest = max(
-        one.age_us for one, _ in recovery.weighted() if one.fate == RetryResult.RECOVERED and one.attempts <= attempts
+    cap_us = max(observed_policy.delay(attempts - 1, 1.0), recovery.policy.floor)
+    schedule_us = _total_backoff_us(observed_policy, attempts, 1.0) + attempts * totals.longest_attempt_us
+    oldest_us = max(
+        failure.age_us
+        for failure, _ in recovery.weighted()
+        if failure.fate == RetryResult.RECOVERED and failure.attempts <= attempts
     )
-    max_age = AGES_US[age_bracket(max(oldest, totals.longest_wait_us + schedule) + 1)]
-    if totals.expired_waiting or max(oldest, totals.longest_wait_us) < recovery.policy.max_age < max_age:
-        max_age = max(recovery.policy.max_age, oldest + 1)
+    max_age = AGES_US[age_bracket(max(oldest_us, totals.longest_wait_us + schedule_us) + 1)]
+    if totals.expired_waiting or max(oldest_us, totals.longest_wait_us) < recovery.policy.max_age < max_age:
+        max_age = max(recovery.policy.max_age, oldest_us + 1)
     return RecommendedBudget(
         max_attempts=attempts,
-        cap_us=ceiling,
+        cap_us=cap_us,
         max_age_us=max(max_age, min(recovery.policy.max_age, _MIN_AGE_US)),
-        attempts_interval=interval(one.reaches(target) for one in recovery.resamples),
+        attempts_interval=interval(sample.reaches(target) for sample in recovery.resamples),
         captured=round(curve.recovered[attempts] / curve.recovered[-1], 6),
         attempts_saved=int(sum(recovery.counts.at_risk()[attempts + 1 :])),
         recoveries_lost=int(sum(recovery.counts.recovered[attempts + 1 :])),
     )
 
 
-def _backoff(policy: Policy, attempts: int, u: float) -> int:
-    """Return the total delay between ``attempts`` attempts: the shortest if ``u`` is 0, the longest if it is 1."""
-    return sum(policy.delay(attempt, u) for attempt in range(1, attempts))
+def _total_backoff_us(policy: Policy, attempts: int, jitter_sample: float) -> int:
+    """Return the total delay between ``attempts`` attempts: the shortest if ``jitter_sample`` is 0, the longest if it is 1."""
+    return sum(policy.delay(attempt, jitter_sample) for attempt in range(1, attempts))
 
 
-def _risks(recovery: RecoveryEstimate, budget: RecommendedBudget, target: float) -> Iterator[Caveat]:
+def _risk_caveats(recovery: RecoveryEstimate, budget: RecommendedBudget, target: float) -> Iterator[Caveat]:
     arrivals = recovery.history.arrivals
-    before, after = (
-        min(_backoff(policy, policy.max_attempts, 0.5), policy.max_age)
+    current_us, proposed_us = (
+        min(_total_backoff_us(policy, policy.max_attempts, 0.5), policy.max_age)
         for policy in (recovery.policy, budget.applied_to(recovery.policy))
     )
-    if after < before:
+    if proposed_us < current_us:
         yield Caveat(
             "shorter_cover",
-            f"Retries would end after about {span(after)} instead of {span(before)}, so a longer outage would need a "
+            f"Retries would end after about {span(proposed_us)} instead of {span(current_us)}, so a longer outage would need a "
             f"replay. This history spans {span(max(arrivals) - min(arrivals))} and cannot show rarer outages.",
         )
     if budget.max_age_us < recovery.policy.max_age:
@@ -199,11 +203,11 @@ def _risks(recovery: RecoveryEstimate, budget: RecommendedBudget, target: float)
             f"Deliveries would also expire after {span(budget.max_age_us)} in a backlog, behind a circuit breaker or "
             "without a worker. If they must survive longer waits, keep your current max_age when you apply the change.",
         )
-    lost = budget.recoveries_lost / recovery.fates[RetryResult.RECOVERED]
-    if lost > 2 * (1 - target):
+    lost_share = budget.recoveries_lost / recovery.fates[RetryResult.RECOVERED]
+    if lost_share > 2 * (1 - target):
         yield Caveat(
             "large_incident",
-            f"Large incidents count only once. Counted by delivery, this budget would have lost {lost:.1%} of "
+            f"Large incidents count only once. Counted by delivery, this budget would have lost {lost_share:.1%} of "
             "recoveries. To cover them, pass --target 100 or --touch-cost.",
         )
     if (recovery.recovered_incidents + 1) * (1 - target) < 1:

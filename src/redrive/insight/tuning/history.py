@@ -143,13 +143,13 @@ class RetryHistory:
         totals.deliveries += 1
         self.arrivals.append(delivery.due_at)
         timeline = self.timelines[delivery.destination]
-        counted = self._add_attempts(delivery, attempts)
-        if not counted:
+        counted_attempts = self._add_attempts(delivery, attempts)
+        if not counted_attempts:
             totals.expired_waiting += delivery.cause == DeadLetterCause.AGE_EXHAUSTED
             return
-        first, last = counted[0], counted[-1]
-        born_at = delivery.due_at + delivery.paused_us
-        totals.longest_wait_us = max(totals.longest_wait_us, first.started_at - born_at)
+        first, last = counted_attempts[0], counted_attempts[-1]
+        age_start_at = delivery.due_at + delivery.paused_us
+        totals.longest_wait_us = max(totals.longest_wait_us, first.started_at - age_start_at)
         timeline.first_attempts.append(first.started_at)
         succeeded = last.outcome in AFTER_SUCCESS
         if succeeded:
@@ -162,10 +162,10 @@ class RetryHistory:
             totals.failed_first += 1
             failure = FailedDelivery(
                 first_at=first.started_at,
-                last_failed_at=(counted[-2] if succeeded else last).started_at,
+                last_failed_at=(counted_attempts[-2] if succeeded else last).started_at,
                 attempts=last.number,
-                age_us=max(0, last.started_at - born_at),
-                fate=RetryResult.RECOVERED if succeeded else self._fate(delivery, last),
+                age_us=max(0, last.started_at - age_start_at),
+                fate=RetryResult.RECOVERED if succeeded else self._classify_failure(delivery, last),
                 replayed=delivery.cause is not None and delivery.disposition in AFTER_SUCCESS.values(),
                 category=self.categories.setdefault(first.category, len(self.categories)),
                 unknown=first.outcome == _UNKNOWN,
@@ -175,7 +175,7 @@ class RetryHistory:
 
     def _add_attempts(self, delivery: HistoryDelivery, attempts: Sequence[HistoryAttempt]) -> list[HistoryAttempt]:
         """Add attempts to the totals, and return those that counted against the retry budget."""
-        totals, counted = self.totals, []
+        totals, counted_attempts = self.totals, []
         totals.attempts += len(attempts)
         previous = None
         for attempt in attempts:
@@ -191,11 +191,11 @@ class RetryHistory:
             if attempt.flags & _UNCOUNTED:
                 totals.throttled_attempts += 1
             else:
-                counted.append(attempt)
+                counted_attempts.append(attempt)
             previous = attempt
-        return counted
+        return counted_attempts
 
-    def _fate(self, delivery: HistoryDelivery, last: HistoryAttempt) -> RetryResult:
+    def _classify_failure(self, delivery: HistoryDelivery, last: HistoryAttempt) -> RetryResult:
         """Classify a delivery whose last attempt failed."""
         if last.outcome == OutcomeKind.PERMANENT:
             return RetryResult.REJECTED
@@ -225,8 +225,8 @@ def read_histories(
         max_pages: Stop after this many pages of the newest deliveries. Defaults to no limit.
         progress: Called after each page with the number of deliveries read so far.
     """
-    complete, now = ledger.read_sync(complete_since), ledger.estimate()
-    retained_since = complete if complete > selection.since else None
+    complete_from, now = ledger.read_sync(complete_since), ledger.estimate()
+    retained_since = complete_from if complete_from > selection.since else None
     histories: dict[tuple[str, str], RetryHistory] = {}
 
     def history_of(source: HistoryDelivery | Successes) -> RetryHistory:
@@ -240,13 +240,13 @@ def read_histories(
             history.newest = source.seq, version
         return history
 
-    done = 0
+    read_count = 0
     for page in islice(pages(ledger, replace(selection, since=retained_since or selection.since)), max_pages):
         for group in page.successes:
             history_of(group).add_successes(group)
         for delivery, attempts in page.others:
             if delivery.cause != _IMPORTED and (attempts or delivery.due_at <= now):
                 history_of(delivery).add(delivery, attempts)
-        done += len(page.others) + sum(len(group.due_at) for group in page.successes)
-        progress(done)
+        read_count += len(page.others) + sum(len(group.due_at) for group in page.successes)
+        progress(read_count)
     return sorted(histories.values(), key=lambda history: -history.totals.failed_first)

@@ -12,7 +12,7 @@ from redrive.domain.units import MINUTE
 from redrive.insight.tuning.history import Timeline
 
 WINDOW_US: Final = 5 * MINUTE
-_ELEVATED: Final = 3
+_ELEVATED_FACTOR: Final = 3
 """A window is degraded if its failure rate exceeds this multiple of the lower quartile of all windows."""
 
 
@@ -22,15 +22,15 @@ def incident_numbers(timelines: Iterable[Timeline]) -> dict[int, int]:
     Failures at different destinations at the same time are one incident, because the handler may be their cause.
     """
     numbers: dict[int, int] = {}
-    number = reached = -1
-    for window, continues_to in sorted(chain.from_iterable(_links(timeline).items() for timeline in timelines)):
-        number += window > reached
+    number = incident_end = -1
+    for window, continues_to in sorted(chain.from_iterable(_link_windows(timeline).items() for timeline in timelines)):
+        number += window > incident_end
         numbers[window] = number
-        reached = max(reached, continues_to)
+        incident_end = max(incident_end, continues_to)
     return numbers
 
 
-def _links(timeline: Timeline) -> dict[int, int]:
+def _link_windows(timeline: Timeline) -> dict[int, int]:
     """Map each window with failures to the next window of the same incident, or to itself if there is none.
 
     An incident continues while nothing succeeds (an outage), or while adjacent windows are degraded (a partial outage).
@@ -40,17 +40,19 @@ def _links(timeline: Timeline) -> dict[int, int]:
     if not times:
         return {}
     successes = sorted(timeline.successes)
-    failed = Counter(at // WINDOW_US for at in times)
-    attempted = Counter(at // WINDOW_US for at in timeline.first_attempts)
-    rates = {window: failed[window] / count for window, count in attempted.items()}
-    threshold = _ELEVATED * sorted(rates.values())[len(rates) // 4]
-    links = {window: window for window in failed}
+    failure_counts = Counter(at // WINDOW_US for at in times)
+    attempt_counts = Counter(at // WINDOW_US for at in timeline.first_attempts)
+    rates = {window: failure_counts[window] / count for window, count in attempt_counts.items()}
+    threshold = _ELEVATED_FACTOR * sorted(rates.values())[len(rates) // 4]
+    links = {window: window for window in failure_counts}
     for earlier, later in pairwise(times):
-        before, after = earlier // WINDOW_US, later // WINDOW_US
-        if before == after:
+        earlier_window, later_window = earlier // WINDOW_US, later // WINDOW_US
+        if earlier_window == later_window:
             continue
-        down = bisect_right(successes, earlier) == bisect_right(successes, later)
-        degraded = after == before + 1 and min(rates[before], rates[after]) > threshold
-        if down or degraded:
-            links[before] = after
+        was_down = bisect_right(successes, earlier) == bisect_right(successes, later)
+        was_degraded = (
+            later_window == earlier_window + 1 and min(rates[earlier_window], rates[later_window]) > threshold
+        )
+        if was_down or was_degraded:
+            links[earlier_window] = later_window
     return links

@@ -73,19 +73,23 @@ class RecoveryEstimate:
     def __init__(self, history: RetryHistory, policy: Policy | None = None) -> None:
         self.history = history
         self.policy = policy or history.policies[history.newest[1]]
-        self.policies = {version: one for version, one in history.policies.items() if _same_backoff(one, self.policy)}
+        self.policies = {
+            version: candidate
+            for version, candidate in history.policies.items()
+            if _same_backoff(candidate, self.policy)
+        }
         self._incident_of = incident_numbers(history.timelines.values())
-        self._sizes = Counter[int]()
+        self._incident_sizes = Counter[int]()
         self._last_attempts = defaultdict[int, int](int)
-        recovering = set()
+        recovered_incidents = set()
         for incident, failure in self._failures():
-            self._sizes[incident] += 1
+            self._incident_sizes[incident] += 1
             self._last_attempts[incident] = max(self._last_attempts[incident], failure.attempts)
             if failure.fate == RetryResult.RECOVERED:
-                recovering.add(incident)
-        self.failed = self._sizes.total()
-        self.incidents = len(self._sizes)
-        self.recovered_incidents = len(recovering)
+                recovered_incidents.add(incident)
+        self.failed = self._incident_sizes.total()
+        self.incidents = len(self._incident_sizes)
+        self.recovered_incidents = len(recovered_incidents)
         self.last_attempt = max(self._last_attempts.values(), default=1)
         self._tabulate()
 
@@ -98,19 +102,22 @@ class RecoveryEstimate:
     def weighted(self) -> Iterator[tuple[FailedDelivery, float]]:
         """Yield each failed delivery with its weight. The weights add up to 1."""
         for incident, failure in self._failures():
-            yield failure, 1 / (self._sizes[incident] * self.incidents)
+            yield failure, 1 / (self._incident_sizes[incident] * self.incidents)
 
     def _tabulate(self) -> None:
-        count = min(self.incidents, _MAX_BLOCKS) or 1
-        self._blocks = [LifeTable.empty(self.last_attempt) for _ in range(count)]
-        block_of = {one: self._blocks[rank * count // self.incidents] for rank, one in enumerate(sorted(self._sizes))}
+        block_count = min(self.incidents, _MAX_BLOCKS) or 1
+        self._blocks = [LifeTable.empty(self.last_attempt) for _ in range(block_count)]
+        block_of = {
+            number: self._blocks[rank * block_count // self.incidents]
+            for rank, number in enumerate(sorted(self._incident_sizes))
+        }
         self._categories = defaultdict[int, LifeTable](lambda: LifeTable.empty(self.last_attempt))
         self._category_sizes = Counter[int]()
         self._ages = LifeTable.empty(len(AGES_US) - 1)
         self.counts = LifeTable.empty(self.last_attempt)
         self.fates = Counter[int]()
         for incident, failure in self._failures():
-            weight = 1 / self._sizes[incident]
+            weight = 1 / self._incident_sizes[incident]
             recovered, rejected = failure.fate == RetryResult.RECOVERED, failure.fate == RetryResult.REJECTED
             block_of[incident].add(failure.attempts, weight, recovered, rejected)
             self._categories[failure.category].add(failure.attempts, weight, recovered, rejected)
@@ -129,11 +136,11 @@ class RecoveryEstimate:
 
     def by_attempt(self) -> tuple[AttemptRow, ...]:
         """Return one row per observed retry."""
-        reached, last_attempts = self.counts.at_risk(), sorted(self._last_attempts.values())
+        at_risk, last_attempts = self.counts.at_risk(), sorted(self._last_attempts.values())
         return tuple(
             AttemptRow(
                 attempt,
-                int(reached[attempt]),
+                int(at_risk[attempt]),
                 self.incidents - bisect_left(last_attempts, attempt),
                 int(self.counts.recovered[attempt]),
                 round(self.attempt_curve.hazard[attempt], 6),
@@ -164,7 +171,7 @@ def age_bracket(age_us: int) -> int:
     return bisect_left(AGES_US, age_us, hi=len(AGES_US) - 1)
 
 
-def _same_backoff(one: Policy, other: Policy) -> bool:
+def _same_backoff(first: Policy, second: Policy) -> bool:
     """Return whether two policies wait equally long before each attempt that both allow."""
-    shared = range(1, min(one.max_attempts, other.max_attempts))
-    return one == other or all(one.delay(n, u) == other.delay(n, u) for n in shared for u in (0.0, 1.0))
+    shared_attempts = range(1, min(first.max_attempts, second.max_attempts))
+    return first == second or all(first.delay(n, u) == second.delay(n, u) for n in shared_attempts for u in (0.0, 1.0))

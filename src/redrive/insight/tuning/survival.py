@@ -26,8 +26,8 @@ class Curve(NamedTuple):
 
     def reaches(self, share: float) -> int:
         """Return the first step that captures ``share`` of all recoveries."""
-        wanted = share * self.recovered[-1] * (1 - EPSILON)
-        return next(step for step, recovered in enumerate(self.recovered) if recovered >= wanted)
+        threshold = share * self.recovered[-1] * (1 - EPSILON)
+        return next(step for step, recovered in enumerate(self.recovered) if recovered >= threshold)
 
 
 @dataclass(slots=True)
@@ -63,13 +63,13 @@ class LifeTable:
 
     def curve(self) -> Curve:
         """Estimate recovery. A censored delivery counts only in the steps that it reached."""
-        hazards, gains, failing = [], [], 1.0
-        for reached, recovered, lost in zip(self.at_risk(), self.recovered, self.lost, strict=True):
-            hazards.append(recovered / reached if reached else 0.0)
-            gains.append(failing * hazards[-1])
-            if reached:
-                failing *= 1 - (recovered + lost) / reached
-        return Curve(hazards, list(accumulate(gains)), failing)
+        hazards, gains, failing_share = [], [], 1.0
+        for at_risk, recovered, lost in zip(self.at_risk(), self.recovered, self.lost, strict=True):
+            hazards.append(recovered / at_risk if at_risk else 0.0)
+            gains.append(failing_share * hazards[-1])
+            if at_risk:
+                failing_share *= 1 - (recovered + lost) / at_risk
+        return Curve(hazards, list(accumulate(gains)), failing_share)
 
 
 def resample(blocks: Sequence[LifeTable]) -> list[Curve]:

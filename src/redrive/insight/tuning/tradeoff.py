@@ -21,23 +21,23 @@ class Tradeoff(NamedTuple):
 def tradeoffs(recovery: RecoveryEstimate) -> list[Tradeoff]:
     """Evaluate each cap at which a delivery recovered, and the last observed attempt."""
     totals, table = recovery.history.totals, LifeTable.empty(recovery.last_attempt)
-    slowest = [0] * len(table.ended)
+    slowest_us = [0] * len(table.ended)
     for failure, _ in recovery.weighted():
         if failure.fate not in (RetryResult.PENDING, RetryResult.STOPPED):
             table.add(failure.attempts, 1, recovered=failure.fate == RetryResult.RECOVERED, lost=False)
         if failure.fate == RetryResult.RECOVERED:
-            slowest[failure.attempts] = max(slowest[failure.attempts], failure.age_us)
+            slowest_us[failure.attempts] = max(slowest_us[failure.attempts], failure.age_us)
     # Failures with another backoff are left out, so the other deliveries are reduced in proportion.
-    included = recovery.failed / max(totals.failed_first, 1)
-    table.add(1, included * totals.succeeded_first, recovered=True, lost=False)
-    table.add(1, included * totals.rejected_first, recovered=False, lost=True)
-    made, finished = table.at_risk(), sum(table.ended) or 1
+    included_share = recovery.failed / max(totals.failed_first, 1)
+    table.add(1, included_share * totals.succeeded_first, recovered=True, lost=False)
+    table.add(1, included_share * totals.rejected_first, recovered=False, lost=True)
+    attempt_counts, finished = table.at_risk(), sum(table.ended) or 1
     return [
         Tradeoff(
             cap,
-            attempts=sum(made[1 : cap + 1]) / finished,
+            attempts=sum(attempt_counts[1 : cap + 1]) / finished,
             dead_letters=1 - sum(table.recovered[: cap + 1]) / finished,
-            slowest_us=max(slowest[: cap + 1]),
+            slowest_us=max(slowest_us[: cap + 1]),
         )
         for cap in range(2, recovery.last_attempt + 1)
         if table.recovered[cap] or cap == recovery.last_attempt

@@ -22,9 +22,9 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.audit import GENESIS, audit_digest
 from redrive.ledger.tx import Row, Tx
 
-_MARK: Final = "redrive-audit-1"
-_LINE: Final = re.compile(rf"{_MARK} (\S+) ([0-9]{{1,18}}) (\S+) ([0-9a-f]{{64}})")
-_PAGE: Final = 500
+_CHECKPOINT_PREFIX: Final = "redrive-audit-1"
+_CHECKPOINT_LINE: Final = re.compile(rf"{_CHECKPOINT_PREFIX} (\S+) ([0-9]{{1,18}}) (\S+) ([0-9a-f]{{64}})")
+_PAGE_SIZE: Final = 500
 _LOWEST: Final = -(2**63)
 
 
@@ -61,16 +61,16 @@ class Checkpoint:
     digest: bytes
 
     def __str__(self) -> str:
-        return f"{_MARK} {self.environment} {self.entry} {iso(self.at)} {self.digest.hex()}"
+        return f"{_CHECKPOINT_PREFIX} {self.environment} {self.entry} {iso(self.at)} {self.digest.hex()}"
 
     @classmethod
     def parse(cls, text: str) -> Self:
         """Parse a checkpoint's one-line text form. Raises :class:`InvalidInput` if it is malformed."""
-        found = _LINE.fullmatch(" ".join(text.split()))
+        match = _CHECKPOINT_LINE.fullmatch(" ".join(text.split()))
         try:
-            if found is None:
+            if match is None:
                 raise ValueError
-            return cls(found[1], int(found[2]), utc_us(datetime.fromisoformat(found[3])), bytes.fromhex(found[4]))
+            return cls(match[1], int(match[2]), utc_us(datetime.fromisoformat(match[3])), bytes.fromhex(match[4]))
         except ValueError:
             raise InvalidInput(
                 "invalid audit checkpoint",
@@ -103,18 +103,18 @@ class ChainReport(Record):
 
 def read_checkpoints(text: str) -> list[Checkpoint]:
     """Parse one checkpoint per line. Raises :class:`InvalidInput` if a line is malformed or the text is blank."""
-    found = []
+    checkpoints = []
     for number, line in enumerate(text.splitlines(), 1):
         if line.strip():
             try:
-                found.append(Checkpoint.parse(line))
+                checkpoints.append(Checkpoint.parse(line))
             except InvalidInput as exc:
                 raise InvalidInput(f"line {number}: {exc.message}", param=exc.param, hint=exc.hint) from None
-    if not found:
+    if not checkpoints:
         raise InvalidInput(
             "the input contains no checkpoint", param="checkpoint", hint="create one with: redrive audit checkpoint"
         )
-    return found
+    return checkpoints
 
 
 def checkpoint(ledger: Ledger) -> Checkpoint:
@@ -131,54 +131,58 @@ def examine(
 
     Raises :class:`EnvironmentMismatch` if a checkpoint belongs to another environment.
     """
-    kept = sorted(checkpoints, key=lambda one: one.entry)
-    for one in kept:
-        if one.environment != ledger.environment:
+    sorted_checkpoints = sorted(checkpoints, key=lambda point: point.entry)
+    for point in sorted_checkpoints:
+        if point.environment != ledger.environment:
             raise EnvironmentMismatch(
-                f"the checkpoint is for environment {one.environment!r}, but the ledger is for {ledger.environment!r}",
+                f"the checkpoint is for environment {point.environment!r}, but the ledger is for {ledger.environment!r}",
                 param="checkpoint",
             )
-    digests: dict[int, bytes] = dict.fromkeys((one.entry for one in kept), GENESIS)
-    numbers: dict[bytes, int] = dict.fromkeys((one.digest for one in kept), 0)
-    top = checkpoint(ledger).entry
-    last, previous = 0, GENESIS
-    entries = more = 0
-    first: InvalidAuditEntry | None = None
-    for number, *row, digest in _rows(ledger):
-        entries += 1
-        if progress is not None and entries % _PAGE == 0:
-            progress(entries, top)
+    digests: dict[int, bytes] = dict.fromkeys((point.entry for point in sorted_checkpoints), GENESIS)
+    numbers: dict[bytes, int] = dict.fromkeys((point.digest for point in sorted_checkpoints), 0)
+    newest_entry = checkpoint(ledger).entry
+    last_entry, previous_digest = 0, GENESIS
+    entry_count = extra_breaks = 0
+    first_break: InvalidAuditEntry | None = None
+    for number, *row, digest in _read_entries(ledger):
+        entry_count += 1
+        if progress is not None and entry_count % _PAGE_SIZE == 0:
+            progress(entry_count, newest_entry)
         if number in digests:
             digests[number] = digest
         if digest in numbers:
             numbers[digest] = number
-        if number != last + 1 or audit_digest(previous, *row) != digest:
-            more += first is not None
-            first = first or _classify_break(ledger, last, previous, number, row, digest)
+        if number != last_entry + 1 or audit_digest(previous_digest, *row) != digest:
+            extra_breaks += first_break is not None
+            first_break = first_break or _classify_break(ledger, last_entry, previous_digest, number, row, digest)
         if number > 0:
-            last, previous = number, digest
-    wrong = tuple(one for one in (first, _checkpoint_mismatch(kept, digests, numbers, last)) if one is not None)
-    end = Checkpoint(ledger.environment, last, ledger.estimate(), previous)
-    return ChainReport(entries, wrong, more, None if wrong else str(end))
+            last_entry, previous_digest = number, digest
+    problems = tuple(
+        problem
+        for problem in (first_break, _checkpoint_mismatch(sorted_checkpoints, digests, numbers, last_entry))
+        if problem is not None
+    )
+    final_checkpoint = Checkpoint(ledger.environment, last_entry, ledger.estimate(), previous_digest)
+    return ChainReport(entry_count, problems, extra_breaks, None if problems else str(final_checkpoint))
 
 
-def _rows(ledger: Ledger) -> Iterator[Row]:
+def _read_entries(ledger: Ledger) -> Iterator[Row]:
     after = _LOWEST
 
-    def page(tx: Tx) -> list[Row]:
-        return tx.rows(sql("audit_after"), (after, _PAGE))
+    def read_page(tx: Tx) -> list[Row]:
+        return tx.rows(sql("audit_after"), (after, _PAGE_SIZE))
 
-    while rows := ledger.read_sync(page):
+    while rows := ledger.read_sync(read_page):
         yield from rows
         after = rows[-1][0]
 
 
-def _span(first: int, last: int) -> str:
+def _range_subject(first: int, last: int) -> str:
     return f"entry {first:,} is" if first == last else f"entries {first:,} to {last:,} are"
 
 
 def _classify_break(
-    ledger: Ledger, last: int, previous: bytes, number: int, row: list[Any], digest: bytes
+    ledger: Ledger, last: int, previous_digest: bytes, number: int, row: list[Any], digest: bytes
 ) -> InvalidAuditEntry:
     """Classify the tampering when an entry does not chain to its predecessor ``last``."""
     if number < 1:
@@ -186,25 +190,29 @@ def _classify_break(
             number, TamperingKind.INSERTED, f"entry {number:,} was inserted: numbering starts at 1"
         )
     if number != last + 1:
-        return InvalidAuditEntry(last + 1, TamperingKind.REMOVED, f"{_span(last + 1, number - 1)} missing")
-    after = 0 if audit_digest(GENESIS, *row) == digest else None  # this entry's original predecessor
-    following = None  # the previous entry's original successor
-    for other, *theirs, its in _rows(ledger):
-        if audit_digest(its, *row) == digest:
-            after = other
-        if following is None and audit_digest(previous, *theirs) == its:
-            following = other
-    if after is not None and after > number:
+        return InvalidAuditEntry(last + 1, TamperingKind.REMOVED, f"{_range_subject(last + 1, number - 1)} missing")
+    predecessor = 0 if audit_digest(GENESIS, *row) == digest else None  # this entry's original predecessor
+    successor = None  # the previous entry's original successor
+    for other_number, *other_row, other_digest in _read_entries(ledger):
+        if audit_digest(other_digest, *row) == digest:
+            predecessor = other_number
+        if successor is None and audit_digest(previous_digest, *other_row) == other_digest:
+            successor = other_number
+    if predecessor is not None and predecessor > number:
         return InvalidAuditEntry(
-            number, TamperingKind.REORDERED, f"entry {number:,} was moved: it was written after entry {after:,}"
+            number, TamperingKind.REORDERED, f"entry {number:,} was moved: it was written after entry {predecessor:,}"
         )
-    if after is not None:
+    if predecessor is not None:
         return InvalidAuditEntry(
-            after + 1, TamperingKind.INSERTED, f"{_span(after + 1, last)} not in the original chain: inserted later"
+            predecessor + 1,
+            TamperingKind.INSERTED,
+            f"{_range_subject(predecessor + 1, last)} not in the original chain: inserted later",
         )
-    if following is not None:
+    if successor is not None:
         return InvalidAuditEntry(
-            number, TamperingKind.INSERTED, f"{_span(number, following - 1)} not in the original chain: inserted later"
+            number,
+            TamperingKind.INSERTED,
+            f"{_range_subject(number, successor - 1)} not in the original chain: inserted later",
         )
     return InvalidAuditEntry(
         number, TamperingKind.EDITED, f"entry {number:,} was edited, or an earlier entry was edited or removed"
@@ -212,27 +220,31 @@ def _classify_break(
 
 
 def _checkpoint_mismatch(
-    kept: list[Checkpoint], digests: dict[int, bytes], numbers: dict[bytes, int], last: int
+    checkpoints: list[Checkpoint], digests: dict[int, bytes], numbers: dict[bytes, int], last_entry: int
 ) -> InvalidAuditEntry | None:
     """Find the first checkpoint that does not match the chain, and classify the tampering.
 
-    ``kept`` is sorted by entry number. ``digests`` has the current digest of each checkpointed entry, and ``numbers``
+    ``checkpoints`` is sorted by entry number. ``digests`` has the current digest of each checkpointed entry, and ``numbers``
     has the current entry number of each checkpointed digest.
     """
-    good = 0
-    for one in kept:
-        if digests[one.entry] == one.digest:
-            good = one.entry
+    last_verified = 0
+    for point in checkpoints:
+        if digests[point.entry] == point.digest:
+            last_verified = point.entry
             continue
-        was, now = f"entry {one.entry:,} of {iso(one.at)}", numbers[one.digest]
-        if now:
-            how, many = (TamperingKind.REMOVED, "fewer") if now < one.entry else (TamperingKind.INSERTED, "more")
-            return InvalidAuditEntry(
-                good + 1, how, f"{was} is entry {now:,} now: {abs(one.entry - now):,} {many} before it"
+        subject, new_number = f"entry {point.entry:,} of {iso(point.at)}", numbers[point.digest]
+        if new_number:
+            damage, direction = (
+                (TamperingKind.REMOVED, "fewer") if new_number < point.entry else (TamperingKind.INSERTED, "more")
             )
-        if last < one.entry:
-            text = f"{_span(last + 1, one.entry)} missing from the end, according to the checkpoint of {iso(one.at)}"
-            return InvalidAuditEntry(last + 1, TamperingKind.TRUNCATED, text)
-        text = f"{was} has changed: the chain was rewritten from entry {good + 1:,} or later"
-        return InvalidAuditEntry(good + 1, TamperingKind.REWRITTEN, text)
+            return InvalidAuditEntry(
+                last_verified + 1,
+                damage,
+                f"{subject} is entry {new_number:,} now: {abs(point.entry - new_number):,} {direction} before it",
+            )
+        if last_entry < point.entry:
+            text = f"{_range_subject(last_entry + 1, point.entry)} missing from the end, according to the checkpoint of {iso(point.at)}"
+            return InvalidAuditEntry(last_entry + 1, TamperingKind.TRUNCATED, text)
+        text = f"{subject} has changed: the chain was rewritten from entry {last_verified + 1:,} or later"
+        return InvalidAuditEntry(last_verified + 1, TamperingKind.REWRITTEN, text)
     return None

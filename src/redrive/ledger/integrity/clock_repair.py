@@ -40,35 +40,37 @@ def repair_clock(ledger: Ledger, actor: str, reason: str | None = None, *, force
         InvalidInput: Ledger time comes from the database server's clock.
     """
 
-    def operation(tx: Tx, now: int, host: int) -> ClockRepair:
-        if now <= host:
+    def operation(tx: Tx, now: int, host_now: int) -> ClockRepair:
+        if now <= host_now:
             return ClockRepair(False, now, now)
-        running = [] if force else [pid for pid in _running(tx, now) if pid != os.getpid() and _alive(pid)]
-        if running:
+        running_pids = (
+            [] if force else [pid for pid in _local_worker_pids(tx, now) if pid != os.getpid() and _is_alive(pid)]
+        )
+        if running_pids:
             raise Conflict(
-                f"{len(running)} worker process(es) are still running and would undo the clock repair",
+                f"{len(running_pids)} worker process(es) are still running and would undo the clock repair",
                 param="workers",
                 hint="stop all workers, repair the clock, then restart them",
             )
         # The audit entry uses the old time, so that verification accepts all timestamps up to it.
-        append_audit(tx, now, actor, CLOCK_REPAIRED, CLOCK, reason, str(now), str(host))
-        tx.run(sql("clock_set"), (host,))
-        tx.run(sql("maintenance_set_back"), (host,))
-        tx.run(sql("workers_set_back"), (host,))
-        tx.run(sql("gates_set_back"), (host,))
-        tx.run(sql("releases_set_back"), (host,))
-        schedules.set_back(tx, host)
-        return ClockRepair(True, now, host)
+        append_audit(tx, now, actor, CLOCK_REPAIRED, CLOCK, reason, str(now), str(host_now))
+        tx.run(sql("clock_set"), (host_now,))
+        tx.run(sql("maintenance_set_back"), (host_now,))
+        tx.run(sql("workers_set_back"), (host_now,))
+        tx.run(sql("gates_set_back"), (host_now,))
+        tx.run(sql("releases_set_back"), (host_now,))
+        schedules.set_back(tx, host_now)
+        return ClockRepair(True, now, host_now)
 
     return ledger.repair_clock(operation)
 
 
-def _running(tx: Tx, now: int) -> list[int]:
-    here = socket.gethostname()
-    return [pid for host, pid in tx.rows(sql("workers_running"), (now - LIVE_US,)) if host == here]
+def _local_worker_pids(tx: Tx, now: int) -> list[int]:
+    hostname = socket.gethostname()
+    return [pid for host, pid in tx.rows(sql("workers_running"), (now - LIVE_US,)) if host == hostname]
 
 
-def _alive(pid: int) -> bool:
+def _is_alive(pid: int) -> bool:
     with contextlib.suppress(ProcessLookupError, OverflowError):
         try:
             os.kill(pid, 0)

@@ -23,39 +23,41 @@ def borne_out(
     ``said`` has additional expected field values. ``brought_back`` is true if a later generation exists and was not
     withdrawn.
     """
-    want: dict[str, object] = {
+    expected: dict[str, object] = {
         "handler": facts.handler,
         "tenant": facts.tenant,
         "scope": facts.scope,
         "destination": facts.destination,
         "attempts": len(attempts),
-        "first_at": min((a.started_at for a in attempts), default=None),
-        "last_at": max((a.ended_at for a in attempts), default=None),
+        "first_at": min((attempt.started_at for attempt in attempts), default=None),
+        "last_at": max((attempt.ended_at for attempt in attempts), default=None),
         "policy_version": grant.policy_version,
         **said,
     }
-    for name, value in want.items():
+    for name, value in expected.items():
         if getattr(letter, name) != value:
             yield RuleViolation(
                 "dead_letter", f"{name} is {getattr(letter, name)!r}, but the history implies {value!r}"
             )
-    spent = counted(attempts) == grant.max_attempts or any(a.flags & Flag.FINAL for a in attempts[-1:])
-    permanent = bool(attempts) and attempts[-1].outcome == OutcomeKind.PERMANENT
-    believable = {
-        DeadLetterCause.ATTEMPTS_EXHAUSTED: spent,
-        DeadLetterCause.WORKER_LOST: spent,
-        DeadLetterCause.PERMANENT: permanent,
+    is_exhausted = counted(attempts) == grant.max_attempts or any(
+        attempt.flags & Flag.FINAL for attempt in attempts[-1:]
+    )
+    is_permanent = bool(attempts) and attempts[-1].outcome == OutcomeKind.PERMANENT
+    is_consistent = {
+        DeadLetterCause.ATTEMPTS_EXHAUSTED: is_exhausted,
+        DeadLetterCause.WORKER_LOST: is_exhausted,
+        DeadLetterCause.PERMANENT: is_permanent,
         DeadLetterCause.AMBIGUOUS: bool(letter.ambiguous),
-        DeadLetterCause.AGE_EXHAUSTED: not permanent,
+        DeadLetterCause.AGE_EXHAUSTED: not is_permanent,
         DeadLetterCause.IMPORTED: not attempts and grant.generation == 0 and bool(letter.ambiguous),
     }
-    if not believable.get(letter.cause, False):  # type: ignore[call-overload]
+    if not is_consistent.get(letter.cause, False):  # type: ignore[call-overload]
         yield RuleViolation("dead_letter", f"the attempts are inconsistent with the cause {letter.cause}")
     if letter.state == (DeadLetterState.OPEN if brought_back else DeadLetterState.REDRIVEN):
-        back = "was" if brought_back else "was not"
-        yield RuleViolation("dead_letter", f"the dead letter is {letter.state}, but its delivery {back} replayed")
+        verb = "was" if brought_back else "was not"
+        yield RuleViolation("dead_letter", f"the dead letter is {letter.state}, but its delivery {verb} replayed")
 
 
 def counted(attempts: Sequence[StoredAttempt]) -> int:
     """Count the attempts that use up the retry budget, which excludes rate-limited ones."""
-    return sum(not a.flags & Flag.TOLD_TO_WAIT for a in attempts)
+    return sum(not attempt.flags & Flag.TOLD_TO_WAIT for attempt in attempts)

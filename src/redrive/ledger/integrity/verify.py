@@ -59,7 +59,7 @@ from redrive.domain.outcome import Flag
 from redrive.domain.policy import Policy
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.integrity import audit_chain as chain
+from redrive.ledger.integrity import audit_chain
 from redrive.ledger.integrity.clock_repair import ClockRepair as ClockRepair
 from redrive.ledger.integrity.clock_repair import repair_clock as repair_clock
 from redrive.ledger.integrity.fold import ConsistencyRules
@@ -151,9 +151,9 @@ class _Chunk:
     @property
     def tombstones(self) -> set[int]:
         """The sequence numbers of purged deliveries of which only the ID remains, for deduplication."""
-        left: list[Mapping[int, Any]] = [self.facts, self.states, self.attempts, self.generations, self.dead]
-        left += [self.transitions, self.repeats, self.totals]
-        return self.purged.keys() - set().union(*left)
+        tables: list[Mapping[int, Any]] = [self.facts, self.states, self.attempts, self.generations, self.dead]
+        tables += [self.transitions, self.repeats, self.totals]
+        return self.purged.keys() - set().union(*tables)
 
 
 def verify(
@@ -170,181 +170,187 @@ def verify(
     """
     if chunk < 1:
         raise InvalidInput("chunk must be 1 or more", param="chunk")
-    found = _ProblemCollector()
-    (top, top_event), counted = ledger.read_sync(lambda tx: (tx.rows(sql("verify_top"))[0], _duplicate_counts(tx)))
+    problems = _ProblemCollector()
+    (max_seq, max_event), duplicates_before = ledger.read_sync(
+        lambda tx: (tx.rows(sql("verify_top"))[0], _duplicate_counts(tx))
+    )
     flagged: dict[str, int] = {}
     if quick_check:
         for line in ledger.check_structure():
-            found.add(None, "file", line)
-    ledger.read_sync(lambda tx: _policies(tx, found))
+            problems.add(None, "file", line)
+    ledger.read_sync(lambda tx: _read_policies(tx, problems))
     checked = after = tombstones = 0
-    while after < top:
-        part = ledger.read_sync(lambda tx, after=after: _read(tx, after, chunk, top))  # type: ignore[misc]
-        checked += _check(part, found)
-        _count_flagged(part, flagged)
-        tombstones += len(part.tombstones)
-        after = part.last
+    while after < max_seq:
+        batch = ledger.read_sync(lambda tx, after=after: _read_chunk(tx, after, chunk, max_seq))  # type: ignore[misc]
+        checked += _check_chunk(batch, problems)
+        _count_flagged(batch, flagged)
+        tombstones += len(batch.tombstones)
+        after = batch.last
         if progress is not None:
-            progress(after, top + top_event)
+            progress(after, max_seq + max_event)
     last: bytes | None = b""
     while last is not None:
-        last, passed = ledger.read_sync(lambda tx, last=last: _orphans(tx, last, chunk, found))  # type: ignore[misc]
-        tombstones += passed
+        last, purged_count = ledger.read_sync(lambda tx, last=last: _check_orphans(tx, last, chunk, problems))  # type: ignore[misc]
+        tombstones += purged_count
     # The counters include attempts of purged deliveries, whose tombstones may have been deleted too.
     tombstones += ledger.read_sync(lambda tx: tx.rows(sql("retention_state"))[0][2])
-    _receiver_duplicates({} if tombstones else counted, flagged, ledger.read_sync(_duplicate_counts), found)
+    _check_duplicate_counters(
+        {} if tombstones else duplicates_before, flagged, ledger.read_sync(_duplicate_counts), problems
+    )
     after = 0
-    while after < top_event:
-        after = ledger.read_sync(lambda tx, after=after: _events(tx, after, chunk, found)) or top_event  # type: ignore[misc]
+    while after < max_event:
+        after = ledger.read_sync(lambda tx, after=after: _check_events(tx, after, chunk, problems)) or max_event  # type: ignore[misc]
         if progress is not None:
-            progress(top + min(after, top_event), top + top_event)
-    _audit(ledger, found)
-    return IntegrityReport(checked, tuple(found.problems), found.total)
+            progress(max_seq + min(after, max_event), max_seq + max_event)
+    _check_audit_log(ledger, problems)
+    return IntegrityReport(checked, tuple(problems.problems), problems.total)
 
 
-def _times(tx: Tx) -> ClockHistory:
+def _read_times(tx: Tx) -> ClockHistory:
     repairs = tx.rows(sql("audit_repairs"), (CLOCK_REPAIRED,))
-    return ClockHistory(tx.rows(sql("clock_read"))[0][0], [(was, to) for was, to in repairs])
+    return ClockHistory(tx.rows(sql("clock_read"))[0][0], [(old_time, new_time) for old_time, new_time in repairs])
 
 
-def _policies(tx: Tx, found: _ProblemCollector | None = None) -> dict[int, Policy]:
+def _read_policies(tx: Tx, problems: _ProblemCollector | None = None) -> dict[int, Policy]:
     policies = {}
     for version, spec in tx.rows(sql("verify_policies")):
         try:
             policies[version] = policy = Policy.from_spec(spec)
         except ConfigError as exc:
-            if found is not None:
-                found.add(None, "policy", f"policy {version} cannot be read: {exc}")
+            if problems is not None:
+                problems.add(None, "policy", f"policy {version} cannot be read: {exc}")
             continue
-        if found is not None and policy.version != version:
-            found.add(None, "policy", f"policy {version} was modified: its contents hash to {policy.version}")
+        if problems is not None and policy.version != version:
+            problems.add(None, "policy", f"policy {version} was modified: its contents hash to {policy.version}")
     return policies
 
 
-def _grouped(rows: Sequence[Row], make: Callable[[Row], Any]) -> dict[int, list[Any]]:
+def _group_by_seq(rows: Sequence[Row], make_record: Callable[[Row], Any]) -> dict[int, list[Any]]:
     groups: dict[int, list[Any]] = {}
     for row in rows:
-        groups.setdefault(row[0], []).append(make(row))
+        groups.setdefault(row[0], []).append(make_record(row))
     return groups
 
 
-def _read(tx: Tx, after: int, chunk: int, top: int) -> _Chunk:
+def _read_chunk(tx: Tx, after: int, chunk: int, max_seq: int) -> _Chunk:
     steady(tx)
-    last = min(tx.rows(sql("verify_window"), (after, chunk, top))[0][0], top)
-    span = (after, last)
-    identities = tx.rows(sql("verify_identity"), span)
-    part = _Chunk(
-        last,
-        _times(tx),
-        _policies(tx),
+    last_seq = min(tx.rows(sql("verify_window"), (after, chunk, max_seq))[0][0], max_seq)
+    seq_range = (after, last_seq)
+    identities = tx.rows(sql("verify_identity"), seq_range)
+    batch = _Chunk(
+        last_seq,
+        _read_times(tx),
+        _read_policies(tx),
         {row[0]: (row[1], row[2]) for row in identities},
         {row[0]: row[3] for row in identities if len(row) > 3 and row[3] is not None},
-        {row[0]: DeliveryRecord._make(row) for row in tx.rows(sql("verify_delivery"), span)},
-        {row[0]: DeliveryStateRecord._make(row) for row in tx.rows(sql("verify_state"), span)},
-        _grouped(tx.rows(sql("verify_attempt"), span), StoredAttempt._make),
-        _grouped(tx.rows(sql("verify_generation"), span), Generation._make),
-        _grouped(tx.rows(sql("verify_dead_letter"), span), DeadLetter._make),
-        _grouped(tx.rows(sql("verify_transition"), span), Transition._make),
-        _grouped(tx.rows(sql("verify_repeat"), span), lambda row: (row[1], row[2], row[3])),
-        {seq: (duplicates, conflicts) for seq, duplicates, conflicts in tx.rows(sql("verify_repeat_count"), span)},
+        {row[0]: DeliveryRecord._make(row) for row in tx.rows(sql("verify_delivery"), seq_range)},
+        {row[0]: DeliveryStateRecord._make(row) for row in tx.rows(sql("verify_state"), seq_range)},
+        _group_by_seq(tx.rows(sql("verify_attempt"), seq_range), StoredAttempt._make),
+        _group_by_seq(tx.rows(sql("verify_generation"), seq_range), Generation._make),
+        _group_by_seq(tx.rows(sql("verify_dead_letter"), seq_range), DeadLetter._make),
+        _group_by_seq(tx.rows(sql("verify_transition"), seq_range), Transition._make),
+        _group_by_seq(tx.rows(sql("verify_repeat"), seq_range), lambda row: (row[1], row[2], row[3])),
+        {seq: (duplicates, conflicts) for seq, duplicates, conflicts in tx.rows(sql("verify_repeat_count"), seq_range)},
         tx.dialect == "postgres",
         {},
     )
-    _payloads(tx, part)
-    return part
+    _check_payloads(tx, batch)
+    return batch
 
 
 def _batches(lengths: Sequence[tuple[int, int]]) -> Iterator[tuple[int, int]]:
     """Yield key ranges whose payloads fit in one read. An oversized payload gets a range of its own."""
     first: int | None = None
-    last = held = 0
+    last = batch_bytes = 0
     for key, length in lengths:
-        if first is not None and held + length > _PAYLOAD_BYTES:
+        if first is not None and batch_bytes + length > _PAYLOAD_BYTES:
             yield first, last
-            first, held = None, 0
+            first, batch_bytes = None, 0
         first = key if first is None else first
-        last, held = key, held + length
+        last, batch_bytes = key, batch_bytes + length
     if first is not None:
         yield first, last
 
 
-def _payloads(tx: Tx, part: _Chunk) -> None:
+def _check_payloads(tx: Tx, batch: _Chunk) -> None:
     lengths = []
-    for seq, facts in sorted(part.facts.items()):
-        known = part.identities.get(seq)
-        if known is None:
+    for seq, facts in sorted(batch.facts.items()):
+        identity_row = batch.identities.get(seq)
+        if identity_row is None:
             continue
-        shared = facts.event_seq is not None
-        if shared and facts.content_type == facts.event_content_type:
+        is_shared = facts.event_seq is not None
+        if is_shared and facts.content_type == facts.event_content_type:
             # A shared event payload is hashed only once, in _events.
-            if facts.event_hash != known[1]:
-                part.broken[seq] = "the event's payload hash differs from the delivery's payload hash"
-        elif not shared or facts.event_hash is not None:
+            if facts.event_hash != identity_row[1]:
+                batch.broken[seq] = "the event's payload hash differs from the delivery's payload hash"
+        elif not is_shared or facts.event_hash is not None:
             lengths.append((seq, facts.payload_length))
-    for span in _batches(lengths):
-        for seq, content_type, payload in tx.rows(sql("verify_payload"), span):
-            if seq in part.identities and payload_hash(content_type, payload) != part.identities[seq][1]:
-                part.broken[seq] = "the payload does not match its hash"
+    for seq_range in _batches(lengths):
+        for seq, content_type, payload in tx.rows(sql("verify_payload"), seq_range):
+            if seq in batch.identities and payload_hash(content_type, payload) != batch.identities[seq][1]:
+                batch.broken[seq] = "the payload does not match its hash"
 
 
-def _check(part: _Chunk, found: _ProblemCollector) -> int:
+def _check_chunk(batch: _Chunk, problems: _ProblemCollector) -> int:
     """Run the consistency checks on a chunk of deliveries and return the number of deliveries in it."""
-    whole = part.identities.keys() & part.facts.keys() & part.states.keys()
+    complete_seqs = batch.identities.keys() & batch.facts.keys() & batch.states.keys()
     tables: dict[str, Any] = {
-        "identity": part.identities,
-        "delivery": part.facts,
-        "delivery_state": part.states,
-        "attempt": part.attempts,
-        "generation": part.generations,
-        "dead_letter": part.dead,
-        "transition": part.transitions,
-        "repeat": part.repeats.keys() | part.totals.keys(),
+        "identity": batch.identities,
+        "delivery": batch.facts,
+        "delivery_state": batch.states,
+        "attempt": batch.attempts,
+        "generation": batch.generations,
+        "dead_letter": batch.dead,
+        "transition": batch.transitions,
+        "repeat": batch.repeats.keys() | batch.totals.keys(),
     }
-    every = set().union(*tables.values()) - part.tombstones
-    for seq in sorted(every):
-        if seq not in whole:
-            have = [name for name, rows in tables.items() if seq in rows]
-            found.add(_name(part, seq), "identity", f"delivery {seq} is only in {', '.join(have)}")
+    all_seqs = set().union(*tables.values()) - batch.tombstones
+    for seq in sorted(all_seqs):
+        if seq not in complete_seqs:
+            present_in = [name for name, rows in tables.items() if seq in rows]
+            problems.add(_delivery_name(batch, seq), "identity", f"delivery {seq} is only in {', '.join(present_in)}")
             continue
-        name = _name(part, seq)
-        facts = part.facts[seq]
-        if part.identities[seq][0] != facts.delivery_id:
-            found.add(name, "identity", "identity and delivery disagree about the delivery ID")
-        if seq in part.purged:
-            found.add(name, "identity", f"the delivery is marked as purged at {iso(part.purged[seq])} but still exists")
+        name = _delivery_name(batch, seq)
+        facts = batch.facts[seq]
+        if batch.identities[seq][0] != facts.delivery_id:
+            problems.add(name, "identity", "identity and delivery disagree about the delivery ID")
+        if seq in batch.purged:
+            problems.add(
+                name, "identity", f"the delivery is marked as purged at {iso(batch.purged[seq])} but still exists"
+            )
         if facts.event_seq is not None and facts.event_hash is None:
-            found.add(name, "event", f"event {facts.event_seq} is missing from the ledger")
-        if seq in part.broken:
-            found.add(name, "payload", part.broken[seq])
+            problems.add(name, "event", f"event {facts.event_seq} is missing from the ledger")
+        if seq in batch.broken:
+            problems.add(name, "payload", batch.broken[seq])
         entries = DeliveryHistory(
             facts,
-            part.states[seq],
-            part.attempts.get(seq, []),
-            part.generations.get(seq, []),
-            part.dead.get(seq, []),
-            part.transitions.get(seq, []),
-            part.repeats.get(seq, []),
-            part.totals.get(seq, (0, 0)),
-            part.racing,
+            batch.states[seq],
+            batch.attempts.get(seq, []),
+            batch.generations.get(seq, []),
+            batch.dead.get(seq, []),
+            batch.transitions.get(seq, []),
+            batch.repeats.get(seq, []),
+            batch.totals.get(seq, (0, 0)),
+            batch.racing,
         )
-        for finding in _findings(entries, part):
-            found.add(name, finding.rule, finding.message)
-    return len(every)
+        for finding in _findings(entries, batch):
+            problems.add(name, finding.rule, finding.message)
+    return len(all_seqs)
 
 
-def _findings(entries: DeliveryHistory, part: _Chunk) -> Iterator[RuleViolation]:
-    yield from ConsistencyRules(entries, part.policies, part.times).findings()
+def _findings(entries: DeliveryHistory, batch: _Chunk) -> Iterator[RuleViolation]:
+    yield from ConsistencyRules(entries, batch.policies, batch.times).findings()
 
 
-def _name(part: _Chunk, seq: int) -> str:
-    if seq in part.facts:
-        return to_text("dlv", part.facts[seq].delivery_id)
-    if seq in part.identities:
-        return to_text("dlv", part.identities[seq][0])
+def _delivery_name(batch: _Chunk, seq: int) -> str:
+    if seq in batch.facts:
+        return to_text("dlv", batch.facts[seq].delivery_id)
+    if seq in batch.identities:
+        return to_text("dlv", batch.identities[seq][0])
     return f"seq {seq}"
 
 
-def _orphans(tx: Tx, after: bytes, chunk: int, found: _ProblemCollector) -> tuple[bytes | None, int]:
+def _check_orphans(tx: Tx, after: bytes, chunk: int, problems: _ProblemCollector) -> tuple[bytes | None, int]:
     """Check that each ID in the next chunk of the ``identity`` table has a matching delivery or was purged.
 
     Returns the last ID checked and the number of purged deliveries (tombstones).
@@ -356,39 +362,41 @@ def _orphans(tx: Tx, after: bytes, chunk: int, found: _ProblemCollector) -> tupl
     steady(tx)
     rows = tx.rows(sql("verify_orphans"), (after, chunk))
     tombstones = 0
-    for raw, seq, purged_at, known in rows:
-        if known is not None and known != raw:
-            found.add(to_text("dlv", raw), "identity", "identity and delivery disagree about the delivery ID")
-        elif known is None and purged_at is None:
-            found.add(to_text("dlv", raw), "identity", f"delivery {seq} has an identity row but no delivery row")
+    for raw_id, seq, purged_at, delivery_id in rows:
+        if delivery_id is not None and delivery_id != raw_id:
+            problems.add(to_text("dlv", raw_id), "identity", "identity and delivery disagree about the delivery ID")
+        elif delivery_id is None and purged_at is None:
+            problems.add(to_text("dlv", raw_id), "identity", f"delivery {seq} has an identity row but no delivery row")
         tombstones += purged_at is not None
     return (rows[-1][0] if rows else None), tombstones
 
 
-def _events(tx: Tx, after: int, chunk: int, found: _ProblemCollector) -> int:
+def _check_events(tx: Tx, after: int, chunk: int, problems: _ProblemCollector) -> int:
     """Check the next chunk of events. Return the last event's number, or 0 if there are no more."""
     steady(tx)
-    times = _times(tx)
+    times = _read_times(tx)
     rows = tx.rows(sql("verify_event"), (after, chunk))
     hashes = {}
-    for number, raw, digest, length, accepted_at, fan_out, deliveries, *retention in rows:
-        name = to_text("evt", raw)
-        purged_at, taken = retention or (None, False)
+    for number, raw_id, digest, length, accepted_at, fan_out, deliveries, *retention in rows:
+        name = to_text("evt", raw_id)
+        purged_at, partly_purged = retention or (None, False)
         if purged_at is None:
             hashes[number] = digest, name
         elif length or deliveries:
             text = f"{name} is marked as purged but still has {length} bytes and {deliveries} deliveries"
-            found.add(None, "event", text)
+            problems.add(None, "event", text)
         # Retention deletes deliveries individually, and deletes the payload with the last one.
-        if fan_out != deliveries and not (fan_out > deliveries and (taken or purged_at is not None)):
-            found.add(None, "event", f"{name} was fanned out to {fan_out} destinations but has {deliveries} deliveries")
+        if fan_out != deliveries and not (fan_out > deliveries and (partly_purged or purged_at is not None)):
+            problems.add(
+                None, "event", f"{name} was fanned out to {fan_out} destinations but has {deliveries} deliveries"
+            )
         if times.future(accepted_at):
-            found.add(None, "clock", f"{name} is dated {iso(accepted_at)}, but ledger time is {iso(times.now)}")
-    for span in _batches([(row[0], row[3]) for row in rows]):
-        for number, content_type, payload in tx.rows(sql("verify_event_payload"), span):
+            problems.add(None, "clock", f"{name} is dated {iso(accepted_at)}, but ledger time is {iso(times.now)}")
+    for key_range in _batches([(row[0], row[3]) for row in rows]):
+        for number, content_type, payload in tx.rows(sql("verify_event_payload"), key_range):
             digest, name = hashes.get(number, (None, ""))
             if digest is not None and payload_hash(content_type, payload) != digest:
-                found.add(None, "payload", f"{name}: the payload does not match its hash")
+                problems.add(None, "payload", f"{name}: the payload does not match its hash")
     return int(rows[-1][0]) if rows else 0
 
 
@@ -397,17 +405,17 @@ def _duplicate_counts(tx: Tx) -> dict[str, int]:
     return dict(tx.rows(sql("receiver_duplicates")))
 
 
-def _count_flagged(part: _Chunk, flagged: dict[str, int]) -> None:
+def _count_flagged(batch: _Chunk, flagged: dict[str, int]) -> None:
     """Add the chunk's receiver-reported duplicates to ``flagged``, by destination."""
-    for seq, attempts in part.attempts.items():
+    for seq, attempts in batch.attempts.items():
         count = sum(bool(attempt.flags & Flag.RECEIVER_DUPLICATE) for attempt in attempts)
-        if count and seq in part.facts:
-            destination = part.facts[seq].destination
+        if count and seq in batch.facts:
+            destination = batch.facts[seq].destination
             flagged[destination] = flagged.get(destination, 0) + count
 
 
-def _receiver_duplicates(
-    before: dict[str, int], flagged: dict[str, int], after: dict[str, int], found: _ProblemCollector
+def _check_duplicate_counters(
+    before: dict[str, int], flagged: dict[str, int], after: dict[str, int], problems: _ProblemCollector
 ) -> None:
     """Check each destination's duplicate counter against the number of attempts flagged as duplicates.
 
@@ -417,12 +425,14 @@ def _receiver_duplicates(
         low, count, high = before.get(name, 0), flagged.get(name, 0), after.get(name, 0)
         if not low <= count <= high:
             text = f"the duplicate counter of {name} is {high}, but {count} attempts are flagged as duplicates"
-            found.add(None, "receiver_duplicate", text)
+            problems.add(None, "receiver_duplicate", text)
 
 
-def _audit(ledger: Ledger, found: _ProblemCollector) -> None:
-    for wrong in chain.examine(ledger).wrong:
-        found.add(None, "audit", wrong.message)
-    times, latest = ledger.read_sync(lambda tx: (_times(tx), tx.rows(sql("verify_latest"))[0][0]))
+def _check_audit_log(ledger: Ledger, problems: _ProblemCollector) -> None:
+    for problem in audit_chain.examine(ledger).wrong:
+        problems.add(None, "audit", problem.message)
+    times, latest = ledger.read_sync(lambda tx: (_read_times(tx), tx.rows(sql("verify_latest"))[0][0]))
     if times.future(latest):
-        found.add(None, "clock", f"a worker or audit row is dated {iso(latest)}, but ledger time is {iso(times.now)}")
+        problems.add(
+            None, "clock", f"a worker or audit row is dated {iso(latest)}, but ledger time is {iso(times.now)}"
+        )

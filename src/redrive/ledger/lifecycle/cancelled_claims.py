@@ -15,18 +15,18 @@ class AbandonedClaims:
     """
 
     def __init__(self) -> None:
-        self._left: dict[int, list[asyncio.Future[ClaimResult]]] = {}
+        self._claims_by_worker: dict[int, list[asyncio.Future[ClaimResult]]] = {}
 
     async def wait(self, worker: int, claim: asyncio.Future[ClaimResult]) -> ClaimResult:
         """Await a claim. If the wait is cancelled, keep the claim for :meth:`take`."""
         try:
             return await asyncio.shield(claim)
         except asyncio.CancelledError:
-            self._left.setdefault(worker, []).append(claim)
+            self._claims_by_worker.setdefault(worker, []).append(claim)
             raise
 
     async def take(self, worker: int) -> list[Lease]:
         """Remove and return the leases of a worker's cancelled claims, ignoring claims that failed."""
-        claims = self._left.pop(worker, [])
-        found = await asyncio.gather(*claims, return_exceptions=True)
-        return [lease for claimed in found if not isinstance(claimed, BaseException) for lease in claimed.leases]
+        claims = self._claims_by_worker.pop(worker, [])
+        results = await asyncio.gather(*claims, return_exceptions=True)
+        return [lease for claimed in results if not isinstance(claimed, BaseException) for lease in claimed.leases]

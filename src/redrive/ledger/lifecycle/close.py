@@ -28,13 +28,12 @@ from redrive.domain.gates import UNSAID_US, blocked_until, blocks
 from redrive.domain.metrics import WorkerCounter
 from redrive.domain.outcome import UNCHARGED, WORKER_LOST, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import Policy
-from redrive.ledger.lifecycle import halt as halting
+from redrive.ledger.lifecycle import halt as halt
 from redrive.ledger.lifecycle.dead_letter_feed import DeadLetterRef, announce
 from redrive.ledger.lifecycle.dead_letter_log import DEATHS
-from redrive.ledger.limits import adaptive_rate as pace
-from redrive.ledger.limits import gates, pauses
+from redrive.ledger.limits import adaptive_rate, gates, pauses
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations
 from redrive.ledger.tables.policies import policy_of
 from redrive.ledger.tx import Params, Tx
 from redrive.process.failpoint import hit
@@ -71,37 +70,39 @@ class StateRow(NamedTuple):
 
 def state_of(tx: Tx, seq: int) -> StateRow | None:
     """Return a delivery's state and lock it until the transaction ends."""
-    found = tx.rows(sql("state_find"), (seq,))
-    return StateRow._make(found[0]) if found else None
+    rows = tx.rows(sql("state_find"), (seq,))
+    return StateRow._make(rows[0]) if rows else None
 
 
-def _attempt_row(c: AttemptCompletion, now: int, worker: int | None, next_at: int | None, flags: int) -> Params:
-    o = c.outcome
+def _attempt_row(closing: AttemptCompletion, now: int, worker: int | None, next_at: int | None, flags: int) -> Params:
+    outcome = closing.outcome
     return (
-        c.seq,
-        c.fence,
-        c.generation,
-        c.attempt,
+        closing.seq,
+        closing.fence,
+        closing.generation,
+        closing.attempt,
         worker,
-        c.started_at,
-        max(now, c.started_at),
-        c.duration_us,
-        o.kind,
-        o.category,
-        o.status,
-        None if o.retry_after_us is None else min(max(o.retry_after_us, 0), _MAX_BIGINT),
+        closing.started_at,
+        max(now, closing.started_at),
+        closing.duration_us,
+        outcome.kind,
+        outcome.category,
+        outcome.status,
+        None if outcome.retry_after_us is None else min(max(outcome.retry_after_us, 0), _MAX_BIGINT),
         next_at,
-        c.deferrals,
+        closing.deferrals,
         int(flags),
-        o.excerpt if o.error is None else o.error,  # an attempt that raised has no response
-        o.location,
-        o.message,
+        outcome.excerpt if outcome.error is None else outcome.error,  # an attempt that raised has no response
+        outcome.location,
+        outcome.message,
     )
 
 
 def store_results(tx: Tx, closings: Iterable[AttemptCompletion]) -> None:
     """Store the return values of successes that this transaction has recorded."""
-    if rows := [(c.seq, result.json, result.omitted) for c in closings if (result := c.outcome.result)]:
+    if rows := [
+        (closing.seq, result.json, result.omitted) for closing in closings if (result := closing.outcome.result)
+    ]:
         tx.many(sql("result_insert"), rows)
 
 
@@ -116,38 +117,38 @@ def close_one(
     if row is None:
         return CompletionStatus.MISSING
     if current(c, row):
-        standing = _standing(row)
+        retry_state = _retry_state(row)
         policy = policy_of(tx, row.policy_version)
-        decision = decide(standing, c.outcome, policy, now, c.u, c.min_delay_us)
-        lost = 0
-        if decision.cause is DeadLetterCause.AGE_EXHAUSTED and (lost := pauses.lost_of(tx, now, c.seq)):
+        decision = decide(retry_state, c.outcome, policy, now, c.u, c.min_delay_us)
+        extension_us = 0
+        if decision.cause is DeadLetterCause.AGE_EXHAUSTED and (extension_us := pauses.lost_of(tx, now, c.seq)):
             # The delivery was claimed before its deadline had been extended for a pause.
-            standing = standing._replace(deadline_at=row.deadline_at + lost)
-            decision = decide(standing, c.outcome, policy, now, c.u, c.min_delay_us)
-        opened = _replay_to_withdraw_to(tx, c.seq, row, decision)
-        if opened is not None:
+            retry_state = retry_state._replace(deadline_at=row.deadline_at + extension_us)
+            decision = decide(retry_state, c.outcome, policy, now, c.u, c.min_delay_us)
+        replay = _replay_to_withdraw_to(tx, c.seq, row, decision)
+        if replay is not None:
             decision = replace(decision, disposition=Disposition.DEAD, hold=HoldReason.NONE)
-            _apply(tx, now, worker, c, row, decision, policy, buries=False)
-            halting.give_back(tx, now, opened, c.seq, row.generation, c.fence)
+            _apply_decision(tx, now, worker, c, row, decision, policy, create_dead_letter=False)
+            halt.give_back(tx, now, replay, c.seq, row.generation, c.fence)
             return CompletionStatus.APPLIED
-        _apply(tx, now, worker, c, row, decision, policy)
-        if lost and decision.disposition is Disposition.WAITING:
-            pauses.give_one(tx, now, c.seq, lost)
+        _apply_decision(tx, now, worker, c, row, decision, policy)
+        if extension_us and decision.disposition is Disposition.WAITING:
+            pauses.give_one(tx, now, c.seq, extension_us)
         return CompletionStatus.APPLIED
-    return _late(tx, now, c, row)
+    return _handle_late_outcome(tx, now, c, row)
 
 
-def _replay_to_withdraw_to(tx: Tx, seq: int, row: StateRow, decision: Decision) -> halting.RequeuedGeneration | None:
+def _replay_to_withdraw_to(tx: Tx, seq: int, row: StateRow, decision: Decision) -> halt.RequeuedGeneration | None:
     """Return a replayed delivery's replay if the delivery must revert to a dead letter unattempted, or else None.
 
     This applies if the replay is halted or ended, or if the delivery has expired. The ledger is queried only when the
     first attempt of a replayed delivery is deferred.
     """
-    first = row.generation > 0 and row.attempt == 1 and decision.entry is EntryKind.DEFERRAL
-    if not first or decision.disposition is Disposition.CANCELLED:
+    is_first_deferral = row.generation > 0 and row.attempt == 1 and decision.entry is EntryKind.DEFERRAL
+    if not is_first_deferral or decision.disposition is Disposition.CANCELLED:
         return None
-    opened = halting.unattempted(tx, seq, row.generation)
-    return opened if opened and (opened.stopped or decision.disposition is Disposition.DEAD) else None
+    replay = halt.unattempted(tx, seq, row.generation)
+    return replay if replay and (replay.stopped or decision.disposition is Disposition.DEAD) else None
 
 
 def current(c: AttemptCompletion, row: StateRow) -> bool:
@@ -171,14 +172,14 @@ def closing_in(lease: Lease, outcome: Outcome, u: float, duration_us: int) -> Ca
     closing = AttemptCompletion.of(lease, outcome, u, duration_us)
 
     def operation(tx: Tx, now: int) -> CompletionStatus:
-        closed = close_held(tx, now, closing)
+        result = close_held(tx, now, closing)
         hit("close_in.before_commit")
-        return closed
+        return result
 
     return operation
 
 
-def _standing(row: StateRow) -> DeliverySnapshot:
+def _retry_state(row: StateRow) -> DeliverySnapshot:
     return DeliverySnapshot(
         Disposition(row.disposition),
         row.attempt,
@@ -192,82 +193,87 @@ def _standing(row: StateRow) -> DeliverySnapshot:
 
 def lock_blocked_gates(tx: Tx, closings: Sequence[AttemptCompletion], states: Mapping[int, StateRow]) -> None:
     """Lock all limit scopes that these outcomes will block, up front, to avoid deadlocks."""
-    asking = {
+    throttled_targets = {
         (row.handler, row.destination)
-        for c in closings
-        if blocks(c.outcome) and (row := states.get(c.seq)) is not None and row.destination and current(c, row)
+        for closing in closings
+        if blocks(closing.outcome)
+        and (row := states.get(closing.seq)) is not None
+        and row.destination
+        and current(closing, row)
     }
-    gates.lock_rows(tx, made={gates.answering(tx, *one) for one in asking})
+    gates.lock_rows(tx, made={gates.answering(tx, *target) for target in throttled_targets})
 
 
-def _block(tx: Tx, now: int, c: AttemptCompletion, row: StateRow, policy: Policy) -> None:
+def _block_destination(tx: Tx, now: int, closing: AttemptCompletion, row: StateRow, policy: Policy) -> None:
     """Block the destination, or its whole credential scope, until the Retry-After time."""
-    wait = min(c.outcome.retry_after_us or UNSAID_US, policy.retry_after_cap)
+    wait_us = min(closing.outcome.retry_after_us or UNSAID_US, policy.retry_after_cap)
     gate = gates.answering(tx, row.handler, row.destination)
-    if not c.outcome.retry_after_us and pace.is_learnt(tx, gate):
+    if not closing.outcome.retry_after_us and adaptive_rate.is_learnt(tx, gate):
         return
-    gates.block(tx, now, gate, blocked_until(now, wait, c.u), c.outcome.category)
+    gates.block(tx, now, gate, blocked_until(now, wait_us, closing.u), closing.outcome.category)
 
 
-def _apply(
+def _apply_decision(
     tx: Tx,
     now: int,
     worker: int | None,
-    c: AttemptCompletion,
+    closing: AttemptCompletion,
     row: StateRow,
     decision: Decision,
     policy: Policy,
     *,
-    buries: bool = True,
+    create_dead_letter: bool = True,
 ) -> None:
-    charged = decision.entry is EntryKind.ATTEMPT
-    waiting = decision.disposition is Disposition.WAITING
+    counts_as_attempt = decision.entry is EntryKind.ATTEMPT
+    is_waiting = decision.disposition is Disposition.WAITING
     # A delivery withdrawn to its replay keeps its delay, so it is not released again any earlier.
-    next_at = now + decision.delay_us if waiting or not buries else None
-    if charged:
-        late = Flag.LATE if row.leased_until is not None and now >= row.leased_until and worker == row.leased_by else 0
-        if c.outcome is WORKER_LOST:
-            late = 0
+    next_at = now + decision.delay_us if is_waiting or not create_dead_letter else None
+    if counts_as_attempt:
+        late_flag = (
+            Flag.LATE if row.leased_until is not None and now >= row.leased_until and worker == row.leased_by else 0
+        )
+        if closing.outcome is WORKER_LOST:
+            late_flag = 0
         assert row.started_at is not None  # always set while leased
-        deferred = c._replace(
+        stored_closing = closing._replace(
             deferrals=row.deferrals,
             attempt=row.attempt,
             generation=row.generation,
             started_at=row.started_at,
         )
-        tx.post(sql("attempt_insert"), _attempt_row(deferred, now, worker, next_at, decision.flags | late))
-        store_results(tx, [c])
-        if row.destination and blocks(c.outcome):
-            _block(tx, now, c, row, policy)
+        tx.post(sql("attempt_insert"), _attempt_row(stored_closing, now, worker, next_at, decision.flags | late_flag))
+        store_results(tx, [closing])
+        if row.destination and blocks(closing.outcome):
+            _block_destination(tx, now, closing, row, policy)
         if decision.flags & Flag.RECEIVER_DUPLICATE:
-            tx.post(sql("receiver_duplicate_add"), (json.dumps({c.seq: 1}),))
+            tx.post(sql("receiver_duplicate_add"), (json.dumps({closing.seq: 1}),))
     elif row.deferrals == 0 or row.last_category != decision.category or decision.hold:
         # Repeated deferrals are coalesced: the count is on the state row, then on the attempt that follows.
-        kind = "interrupted" if c.outcome.kind is OutcomeKind.INTERRUPTED else "deferred"
-        note(tx, now, c.seq, kind, row.generation, c.fence, decision.category)
+        kind = "interrupted" if closing.outcome.kind is OutcomeKind.INTERRUPTED else "deferred"
+        note(tx, now, closing.seq, kind, row.generation, closing.fence, decision.category)
     tx.post(
         sql("state_close"),
         (
-            c.seq,
-            c.fence,
+            closing.seq,
+            closing.fence,
             int(decision.disposition),
             decision.attempt,
             next_at if next_at is not None else row.available_at,
-            int(Lane.RETRY) if charged and waiting else None,
+            int(Lane.RETRY) if counts_as_attempt and is_waiting else None,
             int(decision.hold),
-            0 if charged else row.deferrals + 1,
+            0 if counts_as_attempt else row.deferrals + 1,
             int(decision.ambiguous),
             decision.category,
-            0 if charged else row.own_faults + (c.outcome.category is Category.OWN_FAULT),
+            0 if counts_as_attempt else row.own_faults + (closing.outcome.category is Category.OWN_FAULT),
         ),
     )
-    if decision.hold is HoldReason.DESTINATION_DISABLED and waiting:
-        _release_if_enabled(tx, now, c.seq, row.destination)
-    if decision.disposition is Disposition.DEAD and buries:
+    if decision.hold is HoldReason.DESTINATION_DISABLED and is_waiting:
+        _release_if_enabled(tx, now, closing.seq, row.destination)
+    if decision.disposition is Disposition.DEAD and create_dead_letter:
         assert decision.cause is not None
-        bury(tx, now, c.seq, row, decision.cause, decision.category, decision.ambiguous, c.outcome.error)
+        bury(tx, now, closing.seq, row, decision.cause, decision.category, decision.ambiguous, closing.outcome.error)
     elif decision.disposition is Disposition.CANCELLED:
-        note(tx, now, c.seq, "cancelled", row.generation, c.fence, decision.category)
+        note(tx, now, closing.seq, "cancelled", row.generation, closing.fence, decision.category)
 
 
 def _release_if_enabled(tx: Tx, now: int, seq: int, destination: str) -> None:
@@ -275,9 +281,9 @@ def _release_if_enabled(tx: Tx, now: int, seq: int, destination: str) -> None:
 
     The destination may have been enabled after the worker checked it, and nothing else would remove the hold.
     """
-    found = registry.find(tx, destination)
-    if found is not None and found.enabled:
-        registry.hold_waiting(tx, now, destination, seq - 1, 1, hold=False, actor="redrive", reason="enabled")
+    row = destinations.find(tx, destination)
+    if row is not None and row.enabled:
+        destinations.hold_waiting(tx, now, destination, seq - 1, 1, hold=False, actor="redrive", reason="enabled")
 
 
 def bury(
@@ -315,15 +321,24 @@ def bury(
         tx.post(sql("work_counter_add"), (json.dumps([[WorkerCounter.DEATHS, "", "", "", 1]]), 0, now))
     if cause is DeadLetterCause.IMPORTED:
         return  # the import reports its totals
-    last = category if error is None else f"{category} ({error})"
-    tx.after_commit.append(partial(DEATHS.tell, delivery_id, row.handler, cause, last))
+    last_result = category if error is None else f"{category} ({error})"
+    tx.after_commit.append(partial(DEATHS.tell, delivery_id, row.handler, cause, last_result))
     tx.after_commit.append(partial(announce, DeadLetterRef(delivery_id, row.generation, now)))
 
 
 def end_waiting(tx: Tx, seq: int, row: StateRow, disposition: Disposition, category: str, *, ambiguous: bool) -> None:
     """Move a delivery that is not leased to a final state, keeping its attempt and deferral counts."""
-    end = (seq, row.fence, int(disposition), row.attempt, row.available_at, None, int(HoldReason.NONE), row.deferrals)
-    tx.post(sql("state_close"), (*end, int(ambiguous), category, row.own_faults))
+    params = (
+        seq,
+        row.fence,
+        int(disposition),
+        row.attempt,
+        row.available_at,
+        None,
+        int(HoldReason.NONE),
+        row.deferrals,
+    )
+    tx.post(sql("state_close"), (*params, int(ambiguous), category, row.own_faults))
 
 
 def note(
@@ -346,30 +361,44 @@ def recorded_outcome(tx: Tx, lease: LeaseKey) -> str | None:
     return next((kind for kind, start in tx.rows(sql("attempt_find"), (seq, fence)) if start == started_at), None)
 
 
-def _was_deferred(tx: Tx, c: AttemptCompletion, row: StateRow) -> bool:
+def _was_deferred(tx: Tx, closing: AttemptCompletion, row: StateRow) -> bool:
     """Return whether an outcome repeats a deferral or interruption, which ends a lease without an attempt row."""
-    has_ended = 0 < c.fence < row.fence or (c.fence == row.fence > 0 and row.disposition != Disposition.LEASED)
-    return c.outcome.kind in UNCHARGED and has_ended and not tx.rows(sql("attempt_find"), (c.seq, c.fence))
+    has_ended = 0 < closing.fence < row.fence or (
+        closing.fence == row.fence > 0 and row.disposition != Disposition.LEASED
+    )
+    return (
+        closing.outcome.kind in UNCHARGED
+        and has_ended
+        and not tx.rows(sql("attempt_find"), (closing.seq, closing.fence))
+    )
 
 
-def _late(tx: Tx, now: int, c: AttemptCompletion, row: StateRow) -> CompletionStatus:
+def _handle_late_outcome(tx: Tx, now: int, closing: AttemptCompletion, row: StateRow) -> CompletionStatus:
     """Handle an outcome whose lease has already ended or whose fencing token is stale."""
-    recorded = recorded_outcome(tx, lease_key(c))
-    if recorded is None:
-        return CompletionStatus.ALREADY if _was_deferred(tx, c, row) else CompletionStatus.UNKNOWN_LEASE
-    if recorded == c.outcome.kind:
+    recorded_kind = recorded_outcome(tx, lease_key(closing))
+    if recorded_kind is None:
+        return CompletionStatus.ALREADY if _was_deferred(tx, closing, row) else CompletionStatus.UNKNOWN_LEASE
+    if recorded_kind == closing.outcome.kind:
         return CompletionStatus.ALREADY
-    current = c.fence == row.fence and row.disposition != Disposition.LEASED
+    is_current = closing.fence == row.fence and row.disposition != Disposition.LEASED
     policy = policy_of(tx, row.policy_version)
-    decision = decide(_standing(row), c.outcome, policy, now, c.u) if current else None
+    decision = decide(_retry_state(row), closing.outcome, policy, now, closing.u) if is_current else None
     if decision is not None and decision.disposition != row.disposition:
-        end_waiting(tx, c.seq, row, decision.disposition, c.outcome.category, ambiguous=False)
-        note(tx, now, c.seq, f"late_{c.outcome.kind}", row.generation, c.fence, c.outcome.category)
-        store_results(tx, [c])
+        end_waiting(tx, closing.seq, row, decision.disposition, closing.outcome.category, ambiguous=False)
+        note(
+            tx,
+            now,
+            closing.seq,
+            f"late_{closing.outcome.kind}",
+            row.generation,
+            closing.fence,
+            closing.outcome.category,
+        )
+        store_results(tx, [closing])
         return CompletionStatus.LATE_ACCEPTED
-    kind = f"evidence_{c.outcome.kind}"
-    for known in (kind, f"late_{c.outcome.kind}"):
-        if tx.rows(sql("transition_known"), (c.seq, known, c.fence, c.outcome.category)):
+    kind = f"evidence_{closing.outcome.kind}"
+    for transition_kind in (kind, f"late_{closing.outcome.kind}"):
+        if tx.rows(sql("transition_known"), (closing.seq, transition_kind, closing.fence, closing.outcome.category)):
             return CompletionStatus.ALREADY
-    note(tx, now, c.seq, kind, row.generation, c.fence, c.outcome.category)
+    note(tx, now, closing.seq, kind, row.generation, closing.fence, closing.outcome.category)
     return CompletionStatus.EVIDENCE

@@ -42,5 +42,5 @@ def announce(letter: DeadLetterRef) -> None:
 def announce_all(letters: Iterable[DeadLetterRef]) -> None:
     """Notify the subscribers of several dead letters. Without subscribers, ``letters`` is not consumed."""
     if subscribers := dict(_subscribers.copy()).values():
-        for letter, notify in product(letters, subscribers):
-            notify(letter)
+        for dead_letter, notify in product(letters, subscribers):
+            notify(dead_letter)

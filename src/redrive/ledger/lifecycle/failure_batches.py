@@ -86,6 +86,6 @@ def report_dead_letters(closings: Sequence[AttemptCompletion], cause: str, now: 
             break
         assert closing.lease is not None
         category, error = closing.outcome.category, closing.outcome.error
-        last = category if error is None else f"{category} ({error})"
-        DEATHS.tell(closing.delivery_id, closing.lease.handler, cause, last)
+        last_result = category if error is None else f"{category} ({error})"
+        DEATHS.tell(closing.delivery_id, closing.lease.handler, cause, last_result)
     announce_all(DeadLetterRef(closing.delivery_id, closing.generation, now) for closing in closings)

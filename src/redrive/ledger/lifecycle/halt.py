@@ -72,33 +72,38 @@ def withdraw(tx: Tx, now: int, redrive: RedriveView, state: ReplayState, actor: 
     again after committing: until the commit, a worker cannot see that the replay has stopped and may requeue them.
     """
     steady(tx)  # allow sorting, because an index in delivery order would scan every replay's items
-    free = {row[0] for row in tx.rows(sql("redrive_unbegun_lock"), (redrive.number,))}
+    locked_seqs = {row[0] for row in tx.rows(sql("redrive_unbegun_lock"), (redrive.number,))}
     steady(tx, sort=False)
     unstarted = redrives.unstarted(tx, redrive.number, resend=redrive.is_resend)
-    found = [one for one in unstarted if one.seq in free and one.disposition == Disposition.WAITING]
-    others = {one.seq for one in unstarted if one.seq not in free}
-    if not found:
-        return others
+    withdrawn = [item for item in unstarted if item.seq in locked_seqs and item.disposition == Disposition.WAITING]
+    busy_seqs = {item.seq for item in unstarted if item.seq not in locked_seqs}
+    if not withdrawn:
+        return busy_seqs
     if redrive.is_resend:
-        tx.many(sql("cancel_waiting"), [(one.seq,) for one in found])
+        tx.many(sql("cancel_waiting"), [(item.seq,) for item in withdrawn])
     else:
-        tx.run(sql("redrive_withdraw"), (int_array(tx, sorted(one.seq for one in found)),))
-        letters = int_array(tx, (one.letter for one in found))
-        tx.run(sql("redrive_letters"), (letters, DeadLetterState.OPEN.value))
+        tx.run(sql("redrive_withdraw"), (int_array(tx, sorted(item.seq for item in withdrawn)),))
+        dead_letter_ids = int_array(tx, (item.letter for item in withdrawn))
+        tx.run(sql("redrive_letters"), (dead_letter_ids, DeadLetterState.OPEN.value))
     kind = "cancelled" if redrive.is_resend else WITHDRAWN
     entry = (None, str(actor), f"{redrive.id} is {state}: {reason}"[:1000])
-    history = [(one.seq, now, kind, one.generation, one.fence, *entry) for one in found]
+    history = [(item.seq, now, kind, item.generation, item.fence, *entry) for item in withdrawn]
     tx.many(sql("transition_insert"), history)
-    held = [one.letter for one in found if one.hold == HoldReason.OPERATOR]
-    to_go = [one.letter for one in found if one.hold != HoldReason.OPERATOR]
-    _items(tx, now, redrive, to_go, "to_go", None)
-    _items(tx, now, redrive, held, "skipped", HELD)
-    tx.run(sql("redrive_withdrawn"), (redrive.number, len(to_go), len(held), min(to_go, default=redrives.HIGHEST) - 1))
-    return others
+    held_ids = [item.letter for item in withdrawn if item.hold == HoldReason.OPERATOR]
+    pending_ids = [item.letter for item in withdrawn if item.hold != HoldReason.OPERATOR]
+    _set_item_states(tx, now, redrive, pending_ids, "to_go", None)
+    _set_item_states(tx, now, redrive, held_ids, "skipped", HELD)
+    tx.run(
+        sql("redrive_withdrawn"),
+        (redrive.number, len(pending_ids), len(held_ids), min(pending_ids, default=redrives.HIGHEST) - 1),
+    )
+    return busy_seqs
 
 
-def _items(tx: Tx, now: int, redrive: RedriveView, letters: Sequence[int], state: str, why: str | None) -> None:
-    if letters and redrive.is_resend and state == "to_go":
-        tx.many(sql("resend_item_set"), [(redrive.number, item, state, why, now, 0) for item in letters])
-    elif letters:
-        tx.run(sql("redrive_items_set"), (redrive.number, int_array(tx, letters), state, why, now))
+def _set_item_states(
+    tx: Tx, now: int, redrive: RedriveView, item_ids: Sequence[int], state: str, reason: str | None
+) -> None:
+    if item_ids and redrive.is_resend and state == "to_go":
+        tx.many(sql("resend_item_set"), [(redrive.number, item, state, reason, now, 0) for item in item_ids])
+    elif item_ids:
+        tx.run(sql("redrive_items_set"), (redrive.number, int_array(tx, item_ids), state, reason, now))

@@ -74,7 +74,7 @@ class _Merger:
 
     def accept(self, item: NewDelivery, merge: Merge) -> EnqueueResult:
         newest, earlier, first_at = self.tx.rows(sql("pending_key_lock"), (merge.key_id,))[0]
-        unfinished = [job for seq in (newest, *json.loads(earlier)) if seq and (job := self._read(seq))]
+        unfinished = [job for seq in (newest, *json.loads(earlier)) if seq and (job := self._read_job(seq))]
         now = ledger_now(self.tx, 0)  # read after waiting for the key
         if pending := self._lock_pending(unfinished, item, now):
             timing = self._timing(pending, item)
@@ -84,7 +84,7 @@ class _Merger:
             elif merge.mode is MergeMode.RESCHEDULE:
                 timing = timing.rescheduled(due_at, now)
             if merge.mode is MergeMode.KEEP or _content(pending) == _content(item):
-                self._move(pending, timing, merge.mode, now)
+                self._apply_timing(pending, timing, merge.mode, now)
                 return self.store(item._replace(delivery_id=bytes(pending.delivery_id)))[0]  # records the duplicate
             result = self._replace(pending, item, timing, now)
         else:
@@ -107,7 +107,7 @@ class _Merger:
                 raise too_much(result.refusal, "enqueued")
         return results
 
-    def _read(self, seq: int) -> _PendingJob | None:
+    def _read_job(self, seq: int) -> _PendingJob | None:
         return next(map(_PendingJob._make, self.tx.rows(sql("pending_job"), (seq,))), None)
 
     def _lock_pending(self, jobs: Iterable[_PendingJob], item: NewDelivery, now: int) -> _PendingJob | None:
@@ -115,14 +115,14 @@ class _Merger:
         for job in jobs:
             usable = job.disposition == Disposition.WAITING and not self._timing(job, item).expiring(now)
             if usable and self.tx.rows(sql("pending_job_lock"), (job.seq,)):
-                return self._read(job.seq)
+                return self._read_job(job.seq)
         return None
 
     def _timing(self, job: _PendingJob, item: NewDelivery) -> PendingTiming:
         policy = item.policy if item.policy.version == job.policy_version else policy_of(self.tx, job.policy_version)
         return PendingTiming(job.due_at, job.deadline_at, policy.max_age, job.attempted)
 
-    def _move(self, job: _PendingJob, timing: PendingTiming, mode: MergeMode, now: int) -> None:
+    def _apply_timing(self, job: _PendingJob, timing: PendingTiming, mode: MergeMode, now: int) -> None:
         if timing.due_at != job.due_at:
             reschedule(self.tx, now, {job.seq: timing.due_at}, actor=self.order.producer, reason=mode.value)
         if extension := timing.deadline_at - job.deadline_at:

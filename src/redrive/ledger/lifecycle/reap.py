@@ -10,7 +10,7 @@ from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import WORKER_LOST, Category
 from redrive.domain.ports import ReapResult, at_once
 from redrive.errors import RedriveError
-from redrive.ledger.lifecycle import halt as halting
+from redrive.ledger.lifecycle import halt as halt
 from redrive.ledger.lifecycle.close import StateRow, bury, close_one, end_waiting, note, state_of
 from redrive.ledger.limits import pauses
 from redrive.ledger.statements import sql, steady
@@ -36,29 +36,31 @@ def reap(
     A delivery under a pause that stops aging has its deadline extended instead of expiring.
     """
     handlers = {handler for handler, _ in known}
-    stopping = pauses.stopping(tx)
-    spared = 0
-    whose: list[tuple[str, str]] = []
+    age_stopping_pauses = pauses.stopping(tx)
+    spared_count = 0
+    lost_targets: list[tuple[str, str]] = []
 
-    def lost(index: int, lease: Row) -> None:
+    def reap_lost(index: int, lease: Row) -> None:
         if (row := _record_loss(tx, now, lease, u[index % len(u)])) is not None:
-            whose.append((row.handler, row.destination))
+            lost_targets.append((row.handler, row.destination))
 
-    def aged(_: int, waiting: Row) -> None:
-        nonlocal spared
+    def expire_aged(_: int, waiting: Row) -> None:
+        nonlocal spared_count
         seq, envelope_version = waiting
-        if stopping and pauses.spare(tx, now, seq, stopping):
-            spared += 1
+        if age_stopping_pauses and pauses.spare(tx, now, seq, age_stopping_pauses):
+            spared_count += 1
             return
         _expire(tx, now, seq, envelope_version, handlers, known)
 
     steady(tx, sort=False)
-    by = lost_by(now)
-    if by < now:
-        by = tx.rows(sql("worker_there"), (by,))[0][0] or 0
-    ended = _each(tx, sql("reap_leases"), by, limit, lost)
-    ages = _each(tx, sql("reap_ages"), now, limit, aged)
-    return ReapResult(ended, ages - spared, more=limit in (ended, ages), lost=tuple(whose))
+    cutoff = lost_by(now)
+    if cutoff < now:
+        cutoff = tx.rows(sql("worker_there"), (cutoff,))[0][0] or 0
+    lease_count = _process_expired(tx, sql("reap_leases"), cutoff, limit, reap_lost)
+    aged_count = _process_expired(tx, sql("reap_ages"), now, limit, expire_aged)
+    return ReapResult(
+        lease_count, aged_count - spared_count, more=limit in (lease_count, aged_count), lost=tuple(lost_targets)
+    )
 
 
 def reap_lease(tx: Tx, now: int, seq: int, expired_by: int) -> None:
@@ -68,11 +70,11 @@ def reap_lease(tx: Tx, now: int, seq: int, expired_by: int) -> None:
         _record_loss(tx, now, lease, 0.0)
 
 
-def _record_loss(tx: Tx, now: int, lease: Row, u: float) -> StateRow | None:
+def _record_loss(tx: Tx, now: int, lease: Row, jitter_sample: float) -> StateRow | None:
     """Close a lost worker's attempt and return the delivery's new state."""
     seq, fence, generation, attempt, started_at, deferrals, worker = lease
     closing = AttemptCompletion(
-        seq, fence, generation, attempt, started_at, deferrals, WORKER_LOST, u, max(0, now - started_at)
+        seq, fence, generation, attempt, started_at, deferrals, WORKER_LOST, jitter_sample, max(0, now - started_at)
     )
     close_one(tx, now, worker, closing)
     if (row := state_of(tx, seq)) is not None:
@@ -92,26 +94,26 @@ def _mark_for_isolation(tx: Tx, seq: int, generation: int, row: StateRow) -> Non
         tx.post(sql("solo_mark"), (seq,))
 
 
-def _each(tx: Tx, select: str, by: int, limit: int, act: Callable[[int, Row], None]) -> int:
-    """Call ``act`` on up to ``limit`` rows that expired by the time ``by``, and return the number processed.
+def _process_expired(tx: Tx, query: str, cutoff: int, limit: int, process: Callable[[int, Row], None]) -> int:
+    """Call ``process`` on up to ``limit`` rows that expired by the time ``cutoff``, and return the number processed.
 
     Each row has its own savepoint, so one rejected change does not block the others.
     """
-    done = refused = 0
-    while done < limit and (rows := tx.rows(select, (by, limit - done, refused))):
+    processed = failed = 0
+    while processed < limit and (rows := tx.rows(query, (cutoff, limit - processed, failed))):
         for row in rows:
             try:
                 with tx.savepoint():
-                    act(done, row)
+                    process(processed, row)
             except Exception as exc:
                 if not (isinstance(exc, RedriveError) or tx.refused(exc)):
                     raise
-                if not refused:
+                if not failed:
                     _log.error("cannot expire delivery %d or its lease: %s", row[0], exc)
-                refused += 1
+                failed += 1
             else:
-                done += 1
-    return done
+                processed += 1
+    return processed
 
 
 def _expire(
@@ -120,20 +122,20 @@ def _expire(
     seq: int,
     envelope_version: int,
     handlers: set[str],
-    known: frozenset[tuple[str, int]],
+    known_routes: frozenset[tuple[str, int]],
 ) -> None:
     """Dead-letter a waiting delivery that exceeded its maximum age. If it was never attempted, record why."""
     row = StateRow._make(tx.rows(sql("state_find"), (seq,))[0])
-    opened = halting.unattempted(tx, seq, row.generation) if row.attempt == 0 else None
-    if opened is not None:
+    replay = halt.unattempted(tx, seq, row.generation) if row.attempt == 0 else None
+    if replay is not None:
         tx.run(sql("redrive_withdraw"), (int_array(tx, [seq]),))
-        halting.give_back(tx, now, opened, seq, row.generation, row.fence)
+        halt.give_back(tx, now, replay, seq, row.generation, row.fence)
         return
     category = row.last_category
     if row.attempt == 0:
         if row.handler not in handlers:
             category = Category.UNKNOWN_HANDLER
-        elif (row.handler, envelope_version) not in known:
+        elif (row.handler, envelope_version) not in known_routes:
             category = Category.UNDECODABLE
         elif row.hold == HoldReason.DESTINATION_DISABLED:
             category = Category.DESTINATION_DISABLED

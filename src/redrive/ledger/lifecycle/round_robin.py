@@ -25,22 +25,22 @@ class RoundRobin:
     """
 
     def __init__(self) -> None:
-        self._served: dict[tuple[bool, bool], Route] = {}
+        self._last_served: dict[tuple[bool, bool], Route] = {}
 
     def order(self, routes: Sequence[Route], wants: LaneDemand) -> Sequence[Route]:
         """Rotate the (handler, payload version) pairs so that the next claim starts after the one served last."""
-        last = self._served.get(_kind(wants))
-        first = routes.index(last) + 1 if last in routes else 0
-        return (*routes[first:], *routes[:first])
+        last_route = self._last_served.get(_claim_kind(wants))
+        start = routes.index(last_route) + 1 if last_route in routes else 0
+        return (*routes[start:], *routes[:start])
 
     def served(self, order: Sequence[Route], wants: LaneDemand, leases: Sequence[Lease]) -> None:
         """Remember the first handler version in ``order`` that had work, so that the next claim starts after it."""
-        found = set(map(_ROUTE, leases))
+        leased_routes = set(map(_ROUTE, leases))
         for route in order:
-            if route in found:
-                self._served[_kind(wants)] = route
+            if route in leased_routes:
+                self._last_served[_claim_kind(wants)] = route
                 return
 
 
-def _kind(wants: LaneDemand) -> tuple[bool, bool]:
+def _claim_kind(wants: LaneDemand) -> tuple[bool, bool]:
     return wants.fresh > 0, wants.retry > 0

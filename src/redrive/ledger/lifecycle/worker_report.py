@@ -9,12 +9,10 @@ from redrive.domain.breaker import BreakerRules, BreakerState, BreakerWindow, La
 from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.domain.units import MINUTE
 from redrive.domain.worker_report import DestinationTally, WorkerReport
-from redrive.ledger.limits import adaptive_rate as pace
-from redrive.ledger.limits import gates
+from redrive.ledger.limits import adaptive_rate, gates
 from redrive.ledger.limits.credentials import refused
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import counters, stuck
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import counters, destinations, stuck
 from redrive.ledger.tx import Tx
 
 KEPT_US: Final = 6 * 60 * MINUTE
@@ -36,18 +34,18 @@ def report(tx: Tx, now: int, worker: int, report: WorkerReport, rules: BreakerRu
         sql("worker_minute_add"),
         (minute, worker, report.claims, report.empty, report.lock_wait_us, report.attempts, report.busy_us),
     )
-    tidies = now - minute < 2_000_000
-    if tidies:
+    should_prune = now - minute < 2_000_000
+    if should_prune:
         for name in ("tenant_minutes_prune", "worker_minutes_prune"):
             tx.post(sql(name), (now - KEPT_US,))
-    troubled = _update_destinations(tx, now, report.destinations, rules) if report.destinations else frozenset()
-    if tidies:
+    open_breakers = _update_destinations(tx, now, report.destinations, rules) if report.destinations else frozenset()
+    if should_prune:
         tx.post(sql("breaker_windows_prune"), (now - max(rules.window_us, SLOWEST_US),))
         counters.tidy(tx, now)
     counters.add(tx, now, worker, report)
     if report.stuck is not None:
         stuck.record(tx, now, worker, report.stuck)
-    return troubled
+    return open_breakers
 
 
 def _update_destinations(tx: Tx, now: int, tallies: Sequence[DestinationTally], rules: BreakerRules) -> frozenset[str]:
@@ -56,18 +54,26 @@ def _update_destinations(tx: Tx, now: int, tallies: Sequence[DestinationTally], 
     All workers' results for a destination count from its first failure on any worker. Healthy destinations, the common
     case, cause no writes.
     """
-    doubted = {name for (name,) in tx.rows(sql("breakers_doubted"), (now - rules.window_us,))}
+    watched_names = {name for (name,) in tx.rows(sql("breakers_doubted"), (now - rules.window_us,))}
     # To avoid deadlocks, lock the windows in name order, then the gate rows in the same order as claims.
-    told = sorted((one for one in tallies if one.failed or one.destination in doubted), key=lambda one: one.destination)
-    windows = {one.destination: _add(tx, now, one, rules.window_start(now, one.longest_us)) for one in told}
-    opening = {name for name, window in windows.items() if _opens(tx, now, name, window, rules)}
-    paces = pace.changes(tx, now, tallies)
-    gates.lock_rows(tx, [_gate(name) for name in windows], [*map(_gate, opening), *paces])
-    pace.apply(tx, now, paces)
+    relevant = sorted(
+        (tally for tally in tallies if tally.failed or tally.destination in watched_names),
+        key=lambda tally: tally.destination,
+    )
+    windows = {
+        tally.destination: _add_to_window(tx, now, tally, rules.window_start(now, tally.longest_us))
+        for tally in relevant
+    }
+    names_to_open = {name for name, window in windows.items() if _would_open(tx, now, name, window, rules)}
+    rate_changes = adaptive_rate.changes(tx, now, tallies)
+    gates.lock_rows(tx, [_gate(name) for name in windows], [*map(_gate, names_to_open), *rate_changes])
+    adaptive_rate.apply(tx, now, rate_changes)
     return frozenset(
-        one.destination
-        for one in told
-        if _update_breaker(tx, now, one, windows[one.destination], rules, opens=one.destination in opening)
+        tally.destination
+        for tally in relevant
+        if _update_breaker(
+            tx, now, tally, windows[tally.destination], rules, may_open=tally.destination in names_to_open
+        )
         is not Breaker.CLOSED
     )
 
@@ -76,13 +82,13 @@ def _gate(destination: str) -> Gate:
     return Gate(GateKind.DESTINATION, destination)
 
 
-def _add(tx: Tx, now: int, one: DestinationTally, begun: int) -> BreakerWindow:
-    params = (one.destination, now, begun, one.succeeded, one.failed)
+def _add_to_window(tx: Tx, now: int, tally: DestinationTally, window_start: int) -> BreakerWindow:
+    params = (tally.destination, now, window_start, tally.succeeded, tally.failed)
     since, succeeded, failed = tx.rows(sql("breaker_window_add"), params)[0]
     return BreakerWindow(succeeded, failed, since)
 
 
-def _opens(tx: Tx, now: int, destination: str, window: BreakerWindow, rules: BreakerRules) -> bool:
+def _would_open(tx: Tx, now: int, destination: str, window: BreakerWindow, rules: BreakerRules) -> bool:
     """Return whether the recent attempt results in ``window`` would open a destination's closed circuit breaker.
 
     Attempts that were in flight when a destination was disabled never open it: the destination's deliveries are already
@@ -90,28 +96,32 @@ def _opens(tx: Tx, now: int, destination: str, window: BreakerWindow, rules: Bre
     """
     if judge_breaker(rules, now, BreakerState(), window, LatestAttempts()) is None:
         return False
-    found = registry.find(tx, destination)
-    return found is None or bool(found.enabled)
+    row = destinations.find(tx, destination)
+    return row is None or bool(row.enabled)
 
 
 def _update_breaker(
-    tx: Tx, now: int, one: DestinationTally, window: BreakerWindow, rules: BreakerRules, *, opens: bool
+    tx: Tx, now: int, tally: DestinationTally, window: BreakerWindow, rules: BreakerRules, *, may_open: bool
 ) -> Breaker:
     """Apply a worker's results to a destination's circuit breaker and return the new state."""
-    rows = tx.rows(sql("breaker_find"), (one.destination,))
-    standing = BreakerState()
+    rows = tx.rows(sql("breaker_find"), (tally.destination,))
+    state = BreakerState()
     if rows:
-        breaker, since, _, times = rows[0]
-        standing = BreakerState(Breaker(breaker), since or 0, times)
-    seen = LatestAttempts(one.succeeded_started_at, one.failed_started_at)
-    move = judge_breaker(rules, now, standing, window, seen)
-    if move is None or (standing.breaker is Breaker.CLOSED and not opens):
-        return standing.breaker
-    since = None if move.breaker is Breaker.CLOSED else now
-    tx.rows(sql("breaker_set"), (one.destination, int(move.breaker), since, move.until, move.opens))
-    tx.run(sql("breaker_window_drop"), (one.destination,))
-    why = f"{move.why}: {refused(tx, one.destination)}" if one.refused and move.breaker is Breaker.OPEN else move.why
-    gates.event(tx, now, _gate(one.destination), move.what, why, move.until or None)
-    if move.breaker is Breaker.CLOSED:
+        breaker, since, _, open_count = rows[0]
+        state = BreakerState(Breaker(breaker), since or 0, open_count)
+    trial_times = LatestAttempts(tally.succeeded_started_at, tally.failed_started_at)
+    transition = judge_breaker(rules, now, state, window, trial_times)
+    if transition is None or (state.breaker is Breaker.CLOSED and not may_open):
+        return state.breaker
+    since = None if transition.breaker is Breaker.CLOSED else now
+    tx.rows(sql("breaker_set"), (tally.destination, int(transition.breaker), since, transition.until, transition.opens))
+    tx.run(sql("breaker_window_drop"), (tally.destination,))
+    reason = (
+        f"{transition.why}: {refused(tx, tally.destination)}"
+        if tally.refused and transition.breaker is Breaker.OPEN
+        else transition.why
+    )
+    gates.event(tx, now, _gate(tally.destination), transition.what, reason, transition.until or None)
+    if transition.breaker is Breaker.CLOSED:
         gates.tidy(tx, now)
-    return move.breaker
+    return transition.breaker

@@ -37,37 +37,41 @@ def is_learnt(tx: Tx, gate: Gate) -> bool:
 
 def changes(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> dict[Gate, RateChange]:
     """Compute the adaptive rate changes that follow from a worker's report."""
-    held = {
-        Gate(GateKind(kind), name): (Rate(tokens, per_us), at)
-        for kind, name, tokens, per_us, at in tx.rows(sql("gates_paced"))
+    current_rates = {
+        Gate(GateKind(kind), name): (Rate(tokens, per_us), changed_at)
+        for kind, name, tokens, per_us, changed_at in tx.rows(sql("gates_paced"))
     }
-    seen: dict[Gate, list[int]] = {}
-    for one in tallies:
-        if one.throttled or held:
-            counts = seen.setdefault(gates.answering(tx, WEBHOOK, one.destination), [0, 0])
-            counts[0] += one.succeeded
-            counts[1] += one.throttled
-    found: dict[Gate, RateChange] = {}
-    for gate, (succeeded, throttled) in seen.items():
-        if gate in held:
-            rate, at = held[gate]
-            if now >= at + STEP_US and (succeeded or throttled):
-                found[gate] = RateChange(paced(rate, succeeded, throttled), is_new=False)
+    counts_by_gate: dict[Gate, list[int]] = {}
+    for tally in tallies:
+        if tally.throttled or current_rates:
+            counts = counts_by_gate.setdefault(gates.answering(tx, WEBHOOK, tally.destination), [0, 0])
+            counts[0] += tally.succeeded
+            counts[1] += tally.throttled
+    rate_changes: dict[Gate, RateChange] = {}
+    for gate, (succeeded, throttled) in counts_by_gate.items():
+        if gate in current_rates:
+            rate, changed_at = current_rates[gate]
+            if now >= changed_at + STEP_US and (succeeded or throttled):
+                rate_changes[gate] = RateChange(paced(rate, succeeded, throttled), is_new=False)
         elif throttled and ((view := gates.find(tx, now, gate)) is None or view.origin is None):
-            found[gate] = RateChange(paced(None, succeeded, throttled), is_new=True)
-    return found | {gate: RateChange(None, is_new=False) for gate, (_, at) in held.items() if now >= at + QUIET_US}
+            rate_changes[gate] = RateChange(paced(None, succeeded, throttled), is_new=True)
+    return rate_changes | {
+        gate: RateChange(None, is_new=False)
+        for gate, (_, changed_at) in current_rates.items()
+        if now >= changed_at + QUIET_US
+    }
 
 
 def apply(tx: Tx, now: int, changed: Mapping[Gate, RateChange]) -> None:
     """Store new adaptive rate limits. If there are several, the caller must have locked their limit scopes' rows."""
     for gate, (rate, is_new) in changed.items():
         origin = None if rate is None else gates.ANSWERS
-        numbers = (
+        rate_columns = (
             (None, None, None, None)
             if rate is None
             else (rate.tokens, rate.per_us, rate.interval_ns, rate.default_burst)
         )
-        row = (int(gate.kind), gate.name, *numbers, None, 1, None, 0, origin, None, None if rate is None else now)
+        row = (int(gate.kind), gate.name, *rate_columns, None, 1, None, 0, origin, None, None if rate is None else now)
         tx.rows(sql("gate_limit_set"), row)
         if is_new and rate is not None:
             gates.event(tx, now, gate, "slowed", f"rate limited (429): {rate}")

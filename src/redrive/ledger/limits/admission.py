@@ -70,17 +70,17 @@ def refused(
     """
     if needed > ceiling:
         return DepthLimitRejection(gate, ceiling, waiting, needed, None, called)
-    room = room_us(waiting + needed - ceiling, None if closed == FOREVER else done, span_us)
+    wait_us = room_us(waiting + needed - ceiling, None if closed == FOREVER else done, span_us)
     if now < closed < FOREVER:
-        room = min(MOST_ROOM_US, max(room, closed - now))
-        return DepthLimitRejection(gate, ceiling, waiting, needed, room, called, closed)
-    return DepthLimitRejection(gate, ceiling, waiting, needed, room, called, None, bool(done) and closed != FOREVER)
+        wait_us = min(MOST_ROOM_US, max(wait_us, closed - now))
+        return DepthLimitRejection(gate, ceiling, waiting, needed, wait_us, called, closed)
+    return DepthLimitRejection(gate, ceiling, waiting, needed, wait_us, called, None, bool(done) and closed != FOREVER)
 
 
 def flag_reason(gate: Gate, called: str, ceiling: int, waiting: int) -> str:
     """Format the reason stored with a delivery accepted above a queue depth limit. Counting stops at the limit."""
-    shown = f"more than {ceiling}" if waiting > ceiling else str(waiting)
-    return f"{gate.kind.label} {called}: {shown} waiting, limit {ceiling}"
+    count_text = f"more than {ceiling}" if waiting > ceiling else str(waiting)
+    return f"{gate.kind.label} {called}: {count_text} waiting, limit {ceiling}"
 
 
 def flagged_by(reason: str) -> str:
@@ -92,28 +92,28 @@ def refusal_of(info: str | None) -> DepthLimitRejection | None:
     """Parse the JSON that PostgreSQL returns for a rejected enqueue."""
     if info is None:
         return None
-    said = json.loads(info)
-    gate = Gate(GateKind(said["kind"]), said["name"])
-    numbers = (said["ceiling"], said["waiting"], said["needed"], said["room_us"])
-    return DepthLimitRejection(gate, *numbers, said["called"], said["opens_at"], said["measured"])
+    details = json.loads(info)
+    gate = Gate(GateKind(details["kind"]), details["name"])
+    numbers = (details["ceiling"], details["waiting"], details["needed"], details["room_us"])
+    return DepthLimitRejection(gate, *numbers, details["called"], details["opens_at"], details["measured"])
 
 
 def too_much(refusal: DepthLimitRejection, done: str) -> TooMuchWaiting:
     """Build the error for a full queue. ``done`` is the verb for the hint: ``enqueued`` or ``published``."""
-    gate, ceiling, waiting, needed, room = refusal[:5]
-    shown = f"more than {ceiling:,}" if waiting > ceiling else f"{waiting:,}"
-    wait = "delivery waiting" if shown == "1" else "deliveries waiting"
-    adds = "" if needed == 1 else f", and this call would add {needed:,}"
-    text = f"queue depth limit reached for {gate.kind.label} {refusal.called}: {shown} {wait} (limit {ceiling:,}){adds}"
-    if room is None:
+    gate, ceiling, waiting, needed, wait_us = refusal[:5]
+    count_text = f"more than {ceiling:,}" if waiting > ceiling else f"{waiting:,}"
+    noun = "delivery waiting" if count_text == "1" else "deliveries waiting"
+    batch_note = "" if needed == 1 else f", and this call would add {needed:,}"
+    text = f"queue depth limit reached for {gate.kind.label} {refusal.called}: {count_text} {noun} (limit {ceiling:,}){batch_note}"
+    if wait_us is None:
         hint = f"nothing was {done}; the batch alone exceeds the limit, so split it"
         return TooMuchWaiting(text, retry_after_s=None, param=gate.kind.label, hint=hint)
-    seconds = room / 1e6
-    again = f"{math.ceil(seconds):,} s"
+    seconds = wait_us / 1e6
+    delay_text = f"{math.ceil(seconds):,} s"
     if refusal.opens_at is not None:
-        then = f"deliveries are paused or blocked until {iso(refusal.opens_at)[:19]}Z: try again after that"
+        retry_hint = f"deliveries are paused or blocked until {iso(refusal.opens_at)[:19]}Z: try again after that"
     elif refusal.measured:
-        then = f"capacity is expected in about {again}: try again then"
+        retry_hint = f"capacity is expected in about {delay_text}: try again then"
     else:
-        then = f"the drain rate is not known; try again in {again}"
-    return TooMuchWaiting(text, retry_after_s=seconds, param=gate.kind.label, hint=f"nothing was {done}; {then}")
+        retry_hint = f"the drain rate is not known; try again in {delay_text}"
+    return TooMuchWaiting(text, retry_after_s=seconds, param=gate.kind.label, hint=f"nothing was {done}; {retry_hint}")

@@ -7,7 +7,7 @@ from typing import Final
 
 from redrive.ledger.limits import gates
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
 SHARING: Final = 100
@@ -16,17 +16,19 @@ SHARING: Final = 100
 
 def sharing(tx: Tx, scope: str) -> tuple[list[str], bool]:
     """Return the destinations in a credential scope, and whether the list was truncated."""
-    found = [one for one, whose in tx.rows(sql("pause_credentials"), (gates.LISTED,)) if whose == scope]
-    return found[:SHARING], len(found) > SHARING
+    destination_ids = [
+        dst_id for dst_id, dst_scope in tx.rows(sql("pause_credentials"), (gates.LISTED,)) if dst_scope == scope
+    ]
+    return destination_ids[:SHARING], len(destination_ids) > SHARING
 
 
 def refused(tx: Tx, destination: str) -> str:
     """Describe a destination's rejected credential by its reference, such as ``Authorization from env:ACME_TOKEN``."""
-    row = registry.find(tx, destination)
+    row = destinations.find(tx, destination)
     settings = {} if row is None else json.loads(row.settings)
-    sent = [
+    references = [
         f"{name} from {value}" for name, value in settings.get("headers", ()) if value.startswith(("env:", "file:"))
     ]
-    if not sent:
-        sent = [f"signed with {secret['ref']}" for secret in settings.get("secrets", ())]
-    return f"its credential was rejected: {', '.join(sent) or 'none is configured'}"
+    if not references:
+        references = [f"signed with {secret['ref']}" for secret in settings.get("secrets", ())]
+    return f"its credential was rejected: {', '.join(references) or 'none is configured'}"

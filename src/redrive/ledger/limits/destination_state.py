@@ -34,8 +34,8 @@ def close_breaker(tx: Tx, now: int, destination_id: str) -> bool:
     Locks the breaker window before the gate row, in the same order as worker reports, to avoid deadlocks.
     """
     tx.run(sql("breaker_window_drop"), (destination_id,))
-    found = tx.rows(sql("breaker_find"), (destination_id,))
-    if not found or found[0][0] == Breaker.CLOSED:
+    rows = tx.rows(sql("breaker_find"), (destination_id,))
+    if not rows or rows[0][0] == Breaker.CLOSED:
         return False
     tx.rows(sql("breaker_set"), (destination_id, int(Breaker.CLOSED), None, 0, 0))
     gates.tidy(tx, now)

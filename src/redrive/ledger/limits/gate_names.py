@@ -16,7 +16,7 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.spelling import closest_name
 from redrive.errors import NotFound
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
 _MAX_ROUTES: Final = 10_000
@@ -28,21 +28,21 @@ class ScopeFormatter:
 
     def __init__(self, tx: Tx) -> None:
         self._tx = tx
-        self._known: dict[str, tuple[str, str, bool] | None] = {}
+        self._cache: dict[str, tuple[str, str, bool] | None] = {}
 
     def _find(self, name: str) -> tuple[str, str, bool] | None:
         """Return a registered destination's tenant and name, and whether another tenant uses the same name."""
-        if name not in self._known:
+        if name not in self._cache:
             rows = self._tx.rows(sql("why_destination"), (name,))
-            self._known[name] = (rows[0][0], rows[0][1], bool(rows[0][6])) if rows else None
-        return self._known[name]
+            self._cache[name] = (rows[0][0], rows[0][1], bool(rows[0][6])) if rows else None
+        return self._cache[name]
 
     def destination(self, name: str) -> str:
         """Return a display name: ``orders``, or ``orders of tenant acme`` if ambiguous. Job destinations are as is."""
-        found = self._find(name)
-        if found is None:
+        row = self._find(name)
+        if row is None:
             return name
-        return f"{found[1]} of tenant {found[0]}" if found[2] else found[1]
+        return f"{row[1]} of tenant {row[0]}" if row[2] else row[1]
 
     def gate(self, gate: Gate) -> str:
         """Return a scope's display name, such as ``destination orders`` or ``everything``."""
@@ -54,9 +54,9 @@ class ScopeFormatter:
         """Return the CLI options that select a scope, such as ``--destination orders --tenant acme``."""
         if gate.kind is GateKind.ALL:
             return "--all"
-        found = self._find(gate.name) if gate.kind is GateKind.DESTINATION else None
-        if found is not None:
-            return f"--destination {shlex.quote(found[1])} --tenant {shlex.quote(found[0])}"
+        row = self._find(gate.name) if gate.kind is GateKind.DESTINATION else None
+        if row is not None:
+            return f"--destination {shlex.quote(row[1])} --tenant {shlex.quote(row[0])}"
         return f"--{gate.kind.label} {shlex.quote(gate.name)}"
 
 
@@ -66,13 +66,13 @@ def labels(tx: Tx, tenants: Collection[str] | None = None) -> dict[str, str]:
     A label includes the tenant if several tenants use the name, and marks a job destination that shares its name with a
     webhook destination. Names that are not in the result need no label.
     """
-    rows = [row for row in registry.listed(tx, None) if tenants is None or row.tenant in tenants]
-    count = Counter(row.name for row in rows)
-    found = {name: f"{name} (job destination)" for name in count}
+    rows = [row for row in destinations.listed(tx, None) if tenants is None or row.tenant in tenants]
+    name_counts = Counter(row.name for row in rows)
+    labels_by_name = {name: f"{name} (job destination)" for name in name_counts}
     for row in rows:
-        is_unambiguous = count[row.name] == 1 and not row.name.startswith("dst_")
-        found[row.destination_id] = row.name if is_unambiguous else f"{row.name} of tenant {row.tenant}"
-    return found
+        is_unambiguous = name_counts[row.name] == 1 and not row.name.startswith("dst_")
+        labels_by_name[row.destination_id] = row.name if is_unambiguous else f"{row.name} of tenant {row.tenant}"
+    return labels_by_name
 
 
 def called(tx: Tx, gate: Gate) -> str:
@@ -88,12 +88,12 @@ def unknown(tx: Tx, *, destination: str | None, handler: str | None, tenant: str
     for kind, name in ((GateKind.DESTINATION, destination), (GateKind.HANDLER, handler), (GateKind.TENANT, tenant)):
         if not name or seen(tx, Gate(kind, name)):
             continue
-        what, whose = kind.label, None
+        kind_text, owner = kind.label, None
         if kind is GateKind.DESTINATION:
-            what, whose = f"registered destination{f' of tenant {tenant!r}' if tenant else ''}", tenant
-        meant = near(tx, Gate(kind, name), whose)
-        hint = None if meant is None else f"did you mean {meant}?"
-        return NotFound(f"no {what} is called {name!r}", param=kind.label, hint=hint)
+            kind_text, owner = f"registered destination{f' of tenant {tenant!r}' if tenant else ''}", tenant
+        suggestion = near(tx, Gate(kind, name), owner)
+        hint = None if suggestion is None else f"did you mean {suggestion}?"
+        return NotFound(f"no {kind_text} is called {name!r}", param=kind.label, hint=hint)
     return None
 
 
@@ -101,7 +101,7 @@ def seen(tx: Tx, gate: Gate) -> bool:
     """Return whether a handler, tenant or other limit scope is named by any delivery, destination, worker or limit."""
     if gate in (Gate(GateKind.ALL), Gate(GateKind.HANDLER, WEBHOOK)):
         return True
-    if gate.kind is GateKind.DESTINATION and registry.find(tx, gate.name) is not None:
+    if gate.kind is GateKind.DESTINATION and destinations.find(tx, gate.name) is not None:
         return True
     if tx.rows(sql("gate_seen"), (int(gate.kind), gate.name))[0][0]:
         return True
@@ -121,8 +121,8 @@ def _waiting_handlers(tx: Tx) -> set[str]:
 def near(tx: Tx, gate: Gate, tenant: str | None = None) -> str | None:
     """Return the most similar known name of the same kind. With ``tenant``, search only that tenant's destinations."""
     if tenant is not None:
-        known = [row.name for row in registry.listed(tx, tenant)]
+        known_names = [row.name for row in destinations.listed(tx, tenant)]
     else:
-        known = [row[0] for row in tx.rows(sql("gate_names"), (int(gate.kind),))]
-        known += _waiting_handlers(tx) if gate.kind is GateKind.HANDLER else []
-    return closest_name(gate.name, [name for name in known if not name.startswith("dst_")])
+        known_names = [row[0] for row in tx.rows(sql("gate_names"), (int(gate.kind),))]
+        known_names += _waiting_handlers(tx) if gate.kind is GateKind.HANDLER else []
+    return closest_name(gate.name, [name for name in known_names if not name.startswith("dst_")])

@@ -124,8 +124,8 @@ class GateView(Record):
         """The limit set by an operator or the configuration. Excludes adaptive rate limits."""
         if self.origin == ANSWERS:
             return Limit()
-        rate, full = None if self.rate is None else Rate.parse(self.rate), WhenFull[self.when_full.upper()]
-        return Limit(rate, self.burst, self.concurrency, self.weight, self.max_waiting, full)
+        rate, when_full = None if self.rate is None else Rate.parse(self.rate), WhenFull[self.when_full.upper()]
+        return Limit(rate, self.burst, self.concurrency, self.weight, self.max_waiting, when_full)
 
     @property
     def in_force(self) -> bool:
@@ -140,38 +140,38 @@ class GateView(Record):
 
 def view(row: StoredGate, now: int) -> GateView:
     """Compute a scope's state at ``now`` from its stored row."""
-    left = next_token_at = None
-    used = []
+    tokens_left = next_token_at = None
+    utilisations = []
     if row.interval_ns is not None and row.burst is not None:
-        left = gates.tokens(row.tat_ns, row.interval_ns, row.burst, now)
-        used.append(1 - left / row.burst)
-        if left == 0:
+        tokens_left = gates.tokens(row.tat_ns, row.interval_ns, row.burst, now)
+        utilisations.append(1 - tokens_left / row.burst)
+        if tokens_left == 0:
             next_token_at = gates.refilled_at(row.tat_ns, row.interval_ns, row.burst, 1)
     if row.concurrency is not None:
-        used.append(row.in_use / row.concurrency)
-    blocked = row.blocked_until > now
-    paused = row.pause is not None and row.paused_until > now
+        utilisations.append(row.in_use / row.concurrency)
+    is_blocked = row.blocked_until > now
+    is_paused = row.pause is not None and row.paused_until > now
     breaker = Breaker(row.breaker)
     return GateView(
         kind=GateKind(row.kind).label,
         name=row.name,
         rate=None if row.rate is None else str(row.rate),
         burst=row.burst,
-        tokens=left,
+        tokens=tokens_left,
         concurrency=row.concurrency,
         in_use=row.in_use,
-        utilisation=round(max(used), 4) if used else None,
+        utilisation=round(max(utilisations), 4) if utilisations else None,
         weight=row.weight,
         max_waiting=row.max_waiting,
         when_full=WhenFull(row.when_full).label,
         origin=row.origin,
         limited_by=row.limited_by,
         limited_at=row.limited_at,
-        blocked_at=row.blocked_at if blocked else None,
-        blocked_until_at=row.blocked_until if blocked else None,
-        blocked_why=row.blocked_why if blocked else None,
-        paused=paused,
-        paused_until_at=row.paused_until if paused and row.paused_until < gates.FOREVER else None,
+        blocked_at=row.blocked_at if is_blocked else None,
+        blocked_until_at=row.blocked_until if is_blocked else None,
+        blocked_why=row.blocked_why if is_blocked else None,
+        paused=is_paused,
+        paused_until_at=row.paused_until if is_paused and row.paused_until < gates.FOREVER else None,
         breaker=breaker.label,
         breaker_since_at=row.breaker_since if breaker else None,
         breaker_until_at=row.breaker_until if breaker else None,
@@ -204,7 +204,7 @@ def stored(tx: Tx, gate: Gate) -> StoredGate | None:
     return StoredGate._make(rows[0]) if rows else None
 
 
-def _listed(tx: Tx) -> list[StoredGate]:
+def _list_stored(tx: Tx) -> list[StoredGate]:
     return [StoredGate._make(row) for row in tx.rows(sql("gate_list"), (LISTED,))]
 
 
@@ -216,7 +216,7 @@ def find(tx: Tx, now: int, gate: Gate) -> GateView | None:
 
 def every(tx: Tx, now: int) -> list[GateView]:
     """Return all scopes with restrictions, ordered by kind and name."""
-    return [view(row, now) for row in _listed(tx)]
+    return [view(row, now) for row in _list_stored(tx)]
 
 
 def limit_at(tx: Tx, gate: Gate) -> Limit:
@@ -227,18 +227,18 @@ def limit_at(tx: Tx, gate: Gate) -> Limit:
 
 def over(tx: Tx, now: int, handler: str, destination: str, tenant: str) -> list[GateView]:
     """Return the restricted scopes that apply to a delivery, ordered by kind."""
-    found = [find(tx, now, gate) for gate in names(tx, handler, destination, tenant)]
-    return [one for one in found if one is not None]
+    views = [find(tx, now, gate) for gate in names(tx, handler, destination, tenant)]
+    return [scope for scope in views if scope is not None]
 
 
 def names(tx: Tx, handler: str, destination: str, tenant: str) -> list[Gate]:
     """Return all limit scopes that a delivery belongs to."""
-    listed = [Gate(GateKind.ALL), Gate(GateKind.HANDLER, handler)]
+    scopes = [Gate(GateKind.ALL), Gate(GateKind.HANDLER, handler)]
     if destination:
-        listed.append(Gate(GateKind.DESTINATION, destination))
-    listed.append(Gate(GateKind.TENANT, tenant))
+        scopes.append(Gate(GateKind.DESTINATION, destination))
+    scopes.append(Gate(GateKind.TENANT, tenant))
     credential = credential_of(tx, handler, destination)
-    return [*listed, Gate(GateKind.CREDENTIAL, credential)] if credential else listed
+    return [*scopes, Gate(GateKind.CREDENTIAL, credential)] if credential else scopes
 
 
 def credential_of(tx: Tx, handler: str, destination: str) -> str | None:
@@ -246,8 +246,8 @@ def credential_of(tx: Tx, handler: str, destination: str) -> str | None:
     if not has_registered_destinations(handler):
         return None
     rows = tx.rows(sql("credential_of"), (destination,))
-    found: str | None = rows[0][0] if rows else None
-    return found
+    credential: str | None = rows[0][0] if rows else None
+    return credential
 
 
 def answering(tx: Tx, handler: str, destination: str) -> Gate:
@@ -276,7 +276,7 @@ def set_limit(
     limit = _with_default_burst(limit)
     tx.rows(sql("gates_lock"))
     row = stored(tx, gate)
-    before, whose = (Limit(), None) if row is None else (row.limit, row.origin)
+    old_limit, old_origin = (Limit(), None) if row is None else (row.limit, row.origin)
     key = (int(gate.kind), gate.name)
     rate = limit.rate
     number = tx.rows(
@@ -298,15 +298,15 @@ def set_limit(
     )[0][0]
     if limit.concurrency is None:
         tx.run(sql("permits_drop"), (number,))
-    elif before.concurrency is None:
+    elif old_limit.concurrency is None:
         tx.run(sql("permits_of_leases"), (number, *key))
-    if before != limit or whose != (None if limit.empty else origin):
+    if old_limit != limit or old_origin != (None if limit.empty else origin):
         action = "limit.cleared" if cleared or limit.empty else "limit.set"
-        append_audit(tx, now, actor, action, str(gate), reason, _limit_json(before), _limit_json(limit))
-    after = find(tx, now, gate)
-    assert after is not None  # it has just been written
+        append_audit(tx, now, actor, action, str(gate), reason, _limit_json(old_limit), _limit_json(limit))
+    new_view = find(tx, now, gate)
+    assert new_view is not None  # it has just been written
     tidy(tx, now)
-    return after
+    return new_view
 
 
 def clear_limit(
@@ -356,16 +356,16 @@ def apply_configured(tx: Tx, now: int, limits: Mapping[Gate, Limit], *, actor: s
 
 def _config_changes(tx: Tx, limits: Mapping[Gate, Limit]) -> dict[Gate, Limit]:
     """Return the changes needed to match the configuration, skipping limits set by an operator."""
-    known = {row.gate: row for row in _listed(tx) if row.origin not in (None, ANSWERS)}
-    found = {gate: Limit() for gate, row in known.items() if row.origin == CONFIGURATION and gate not in limits}
+    stored_rows = {row.gate: row for row in _list_stored(tx) if row.origin not in (None, ANSWERS)}
+    changes = {gate: Limit() for gate, row in stored_rows.items() if row.origin == CONFIGURATION and gate not in limits}
     for gate, limit in limits.items():
-        row = known.get(gate)
+        row = stored_rows.get(gate)
         if row is None:
             if not limit.empty:
-                found[gate] = limit
+                changes[gate] = limit
         elif row.origin == CONFIGURATION and row.limit != _with_default_burst(limit):
-            found[gate] = limit
-    return found
+            changes[gate] = limit
+    return changes
 
 
 def _with_default_burst(limit: Limit) -> Limit:
@@ -394,20 +394,20 @@ def lock_rows(tx: Tx, there: Collection[Gate] = (), made: Collection[Gate] = ())
     if tx.dialect == "sqlite" or len({*there, *made}) < 2:
         return  # no deadlock is possible with SQLite's single writer, or with only one lock
     if made:
-        tx.run(sql("gates_make"), (_keys(made),))
-    tx.rows(sql("gate_rows_lock"), (_keys({*there, *made}),))
+        tx.run(sql("gates_make"), (_keys_json(made),))
+    tx.rows(sql("gate_rows_lock"), (_keys_json({*there, *made}),))
 
 
-def _keys(gates: Collection[Gate]) -> str:
+def _keys_json(gates: Collection[Gate]) -> str:
     return json.dumps([{"kind": int(gate.kind), "name": gate.name} for gate in sorted(gates)])
 
 
 def block(tx: Tx, now: int, gate: Gate, until: int, why: str) -> None:
     """Block new attempts in a scope until ``until``. An existing longer block is kept."""
     row = stored(tx, gate)
-    before = 0 if row is None else row.blocked_until
+    old_until = 0 if row is None else row.blocked_until
     tx.post(sql("gate_block"), (int(gate.kind), gate.name, now, until, why))
-    if until > max(before, now) + (_MIN_EXTENSION_US if before > now else 0):
+    if until > max(old_until, now) + (_MIN_EXTENSION_US if old_until > now else 0):
         event(tx, now, gate, "blocked", why, until)
 
 
@@ -416,13 +416,13 @@ def unblock(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str, closed: bo
 
     Raises :class:`NotFound` if the scope is not blocked and ``closed`` is false.
     """
-    standing = find(tx, now, gate)
+    current_view = find(tx, now, gate)
     if not tx.run(sql("gate_unblock"), (int(gate.kind), gate.name, now)) and not closed:
         raise NotFound(f"{called(tx, gate)} is not blocked, and its circuit breaker is not open", param="gate")
-    before: dict[str, str | None] = {"breaker": "open"} if closed else {}
-    if standing is not None and standing.blocked_until_at is not None:
-        before |= {"blocked_until": iso(standing.blocked_until_at), "why": standing.blocked_why}
-    append_audit(tx, now, actor, "gate.unblocked", str(gate), reason, json.dumps(before) if before else None)
+    old_state: dict[str, str | None] = {"breaker": "open"} if closed else {}
+    if current_view is not None and current_view.blocked_until_at is not None:
+        old_state |= {"blocked_until": iso(current_view.blocked_until_at), "why": current_view.blocked_why}
+    append_audit(tx, now, actor, "gate.unblocked", str(gate), reason, json.dumps(old_state) if old_state else None)
     event(tx, now, gate, "unblocked", reason)
     tidy(tx, now)
 
@@ -440,7 +440,7 @@ def history(tx: Tx, gate: Gate, limit: int = 20) -> list[tuple[int, int | None, 
 
 def tidy(tx: Tx, now: int) -> int:
     """Delete the rows of limit scopes that no longer restrict any delivery, and return the number deleted."""
-    gone = tx.rows(sql("gate_tidy"), (now,))
-    for (number,) in gone:
+    deleted_rows = tx.rows(sql("gate_tidy"), (now,))
+    for (number,) in deleted_rows:
         tx.run(sql("permits_drop"), (number,))
-    return len(gone)
+    return len(deleted_rows)

@@ -20,8 +20,7 @@ from redrive.domain.delivery import Disposition
 from redrive.domain.gates import FOREVER, Gate, GateKind
 from redrive.domain.handlers import has_registered_destinations
 from redrive.errors import Conflict, InvalidInput, NotFound
-from redrive.ledger.limits import gate_names as names
-from redrive.ledger.limits import gates
+from redrive.ledger.limits import gate_names, gates
 from redrive.ledger.records import PauseView, iso
 from redrive.ledger.statements import sql, steady
 from redrive.ledger.tables.audit import append_audit
@@ -34,8 +33,8 @@ CHUNK: Final = 1000
 """Maximum number of deadlines extended per transaction."""
 WINDOW: Final = 5000
 """Maximum number of deliveries scanned per transaction when extending deadlines."""
-_OPEN: Final = 1000
-_HISTORY: Final = 100
+_MAX_LISTED: Final = 1000
+_MAX_HISTORY: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,8 +105,8 @@ def gate_of(pause: PauseView) -> Gate:
 
 
 def _covers(pause: PauseView, handler: str, destination: str, tenant: str, credential: str | None) -> bool:
-    mine = {"handler": handler, "destination": destination, "tenant": tenant, "credential": credential}
-    return pause.kind == "all" or mine[pause.kind] == pause.name
+    names_by_kind = {"handler": handler, "destination": destination, "tenant": tenant, "credential": credential}
+    return pause.kind == "all" or names_by_kind[pause.kind] == pause.name
 
 
 # --- operators ---------------------------------------------------------------------------------------
@@ -136,29 +135,29 @@ def place(
     if (gate.kind is GateKind.ALL) != (gate.name == ""):
         raise InvalidInput(f"a name is required to pause a {gate.kind.label}", param="name")
     tx.rows(sql("gates_lock"))
-    standing = _at(tx, gate)
-    before: str | None = None
-    if standing is not None and standing.in_force(now):
+    existing = _pause_of_scope(tx, gate)
+    old_json: str | None = None
+    if existing is not None and existing.in_force(now):
         if not replace:
-            until = "resumed" if standing.until_at is None else iso(standing.until_at)
+            until = "resumed" if existing.until_at is None else iso(existing.until_at)
             raise Conflict(
-                f"{names.called(tx, gate)} is already paused by {standing.actor} since {iso(standing.paused_at)} "
-                f"until {until}: {standing.reason}",
+                f"{gate_names.called(tx, gate)} is already paused by {existing.actor} since {iso(existing.paused_at)} "
+                f"until {until}: {existing.reason}",
                 param="gate",
                 hint="use --replace to replace the existing pause, or end it with: redrive resume",
             )
-        _end(tx, now, standing, now, actor, f"replaced: {reason}"[:1000])
-        before = _pause_json(standing, placed_by=standing.actor)
-    elif standing is not None:
-        _end(tx, now, standing, standing.over_at or now, ENGINE, OVER)
+        _end_pause(tx, now, existing, now, actor, f"replaced: {reason}"[:1000])
+        old_json = _pause_json(existing, placed_by=existing.actor)
+    elif existing is not None:
+        _end_pause(tx, now, existing, existing.over_at or now, ENGINE, OVER)
     until_at = None if for_us is None else now + for_us
     key = (int(gate.kind), gate.name)
     number = tx.rows(sql("pause_insert"), (*key, int(stop_age), now, until_at, actor, reason))[0][0]
     tx.run(sql("pause_gate"), (*key, number, FOREVER if until_at is None else until_at))
     age = "stop" if stop_age else "run"
-    made = PauseView(number, gate.kind.label, gate.name, actor, reason, age, now, until_at, None, None, None)
-    append_audit(tx, now, actor, "gate.paused", str(gate), reason, before, _pause_json(made))
-    return made
+    pause = PauseView(number, gate.kind.label, gate.name, actor, reason, age, now, until_at, None, None, None)
+    append_audit(tx, now, actor, "gate.paused", str(gate), reason, old_json, _pause_json(pause))
+    return pause
 
 
 def resume(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str) -> PauseView:
@@ -167,44 +166,44 @@ def resume(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str) -> PauseVie
     Raises :class:`NotFound` if the scope is not paused.
     """
     tx.rows(sql("gates_lock"))
-    standing = find(tx, now, gate)
-    _end(tx, now, standing, now, actor, reason)
-    append_audit(tx, now, actor, "gate.resumed", str(gate), reason, _pause_json(standing, placed_by=standing.actor))
+    pause = find(tx, now, gate)
+    _end_pause(tx, now, pause, now, actor, reason)
+    append_audit(tx, now, actor, "gate.resumed", str(gate), reason, _pause_json(pause, placed_by=pause.actor))
     gates.tidy(tx, now)
-    row = (standing.number, standing.kind, standing.name, standing.actor, standing.reason, standing.age)
-    return PauseView(*row, standing.paused_at, standing.until_at, now, actor, reason)
+    row = (pause.number, pause.kind, pause.name, pause.actor, pause.reason, pause.age)
+    return PauseView(*row, pause.paused_at, pause.until_at, now, actor, reason)
 
 
 def find(tx: Tx, now: int, gate: Gate) -> PauseView:
     """Return a scope's active pause. Raises :class:`NotFound` if there is none."""
-    standing = _at(tx, gate)
-    if standing is None or not standing.in_force(now):
+    pause = _pause_of_scope(tx, gate)
+    if pause is None or not pause.in_force(now):
         raise NotFound(
-            f"{names.called(tx, gate)} is not paused",
+            f"{gate_names.called(tx, gate)} is not paused",
             param="gate",
             hint="to see the active pauses, run: redrive status",
         )
-    return standing
+    return pause
 
 
-def _pause_json(pause: PauseView, **more: str) -> str:
+def _pause_json(pause: PauseView, **extra_fields: str) -> str:
     """Serialize a pause for the audit log."""
     until = None if pause.until_at is None else iso(pause.until_at)
-    return json.dumps({"age": pause.age, "pause": pause.number, "until": until, **more})
+    return json.dumps({"age": pause.age, "pause": pause.number, "until": until, **extra_fields})
 
 
-def _at(tx: Tx, gate: Gate) -> PauseView | None:
+def _pause_of_scope(tx: Tx, gate: Gate) -> PauseView | None:
     rows = tx.rows(sql("pause_at"), (int(gate.kind), gate.name))
     return view(rows[0]) if rows else None
 
 
-def _end(tx: Tx, now: int, pause: PauseView, ended_at: int, by: str, why: str) -> None:
-    if not tx.run(sql("pause_end"), (pause.number, ended_at, by, why, now)):
+def _end_pause(tx: Tx, now: int, pause: PauseView, ended_at: int, actor: str, reason: str) -> None:
+    if not tx.run(sql("pause_end"), (pause.number, ended_at, actor, reason, now)):
         return  # another transaction already ended it
     gate = gate_of(pause)
     tx.run(sql("pause_gate_open"), (int(gate.kind), gate.name, pause.number))
-    if by == ENGINE:
-        gates.event(tx, now, gate, "resumed", why)
+    if actor == ENGINE:
+        gates.event(tx, now, gate, "resumed", reason)
 
 
 # --- readers -----------------------------------------------------------------------------------------
@@ -212,24 +211,24 @@ def _end(tx: Tx, now: int, pause: PauseView, ended_at: int, by: str, why: str) -
 
 def in_force(tx: Tx, now: int) -> tuple[PauseView, ...]:
     """Return the active pauses, oldest first."""
-    return tuple(pause for pause in _open(tx) if pause.in_force(now))
+    return tuple(pause for pause in _unsettled_pauses(tx) if pause.in_force(now))
 
 
 def board(tx: Tx, now: int) -> ActivePauses:
     """Load the active pauses and the credential scopes needed to match deliveries against them."""
-    found = in_force(tx, now)
-    shared: dict[str, str] = {}
-    if any(pause.kind == "credential" for pause in found):
-        shared = {row[0]: row[1] for row in tx.rows(sql("pause_credentials"), (gates.LISTED,))}
-    return ActivePauses(found, shared)
+    active_pauses = in_force(tx, now)
+    credentials: dict[str, str] = {}
+    if any(pause.kind == "credential" for pause in active_pauses):
+        credentials = {row[0]: row[1] for row in tx.rows(sql("pause_credentials"), (gates.LISTED,))}
+    return ActivePauses(active_pauses, credentials)
 
 
 def over(tx: Tx, handler: str, destination: str, tenant: str) -> list[PauseView]:
     """Return the past and active pauses of a delivery's scopes, oldest first, up to 100 per scope."""
-    found: list[PauseView] = []
+    pauses: list[PauseView] = []
     for gate in gates.names(tx, handler, destination, tenant):
-        found += [view(row) for row in tx.rows(sql("pause_of"), (int(gate.kind), gate.name, _HISTORY))]
-    return sorted(found, key=lambda pause: pause.number)
+        pauses += [view(row) for row in tx.rows(sql("pause_of"), (int(gate.kind), gate.name, _MAX_HISTORY))]
+    return sorted(pauses, key=lambda pause: pause.number)
 
 
 # --- ages --------------------------------------------------------------------------------------------
@@ -240,11 +239,11 @@ def stopping(tx: Tx) -> list[PauseView]:
 
     An ended pause is included until the deadlines of its deliveries have been extended.
     """
-    return [pause for pause in _open(tx) if pause.age == "stop"]
+    return [pause for pause in _unsettled_pauses(tx) if pause.age == "stop"]
 
 
-def _open(tx: Tx) -> list[PauseView]:
-    return [view(row) for row in tx.rows(sql("pause_list"), (_OPEN,))]
+def _unsettled_pauses(tx: Tx) -> list[PauseView]:
+    return [view(row) for row in tx.rows(sql("pause_list"), (_MAX_LISTED,))]
 
 
 def lost(row: DeadlineRow, pauses: Iterable[PauseView], now: int) -> int:
@@ -254,48 +253,48 @@ def lost(row: DeadlineRow, pauses: Iterable[PauseView], now: int) -> int:
     """
     since = max(row.began_at, row.extended_at)
     until = now if row.started_at is None else row.started_at
-    total, counted = 0, since
+    total_us, counted_until = 0, since
     spans = [
         (max(pause.paused_at, since), until if pause.over_at is None else min(pause.over_at, until))
         for pause in pauses
         if _covers(pause, row.handler, row.destination, row.tenant, row.credential)
     ]
-    for begin, end in sorted(spans):
-        total += max(0, end - max(begin, counted))
-        counted = max(counted, end)
-    return total
+    for start, end in sorted(spans):
+        total_us += max(0, end - max(start, counted_until))
+        counted_until = max(counted_until, end)
+    return total_us
 
 
 def lost_of(tx: Tx, now: int, seq: int) -> int:
     """Return the deadline extension, in microseconds, owed to a delivery that the caller has locked."""
     pauses = stopping(tx)
-    rows = _rows(tx, [seq]) if pauses else {}
+    rows = _read_aging_rows(tx, [seq]) if pauses else {}
     return lost(rows[seq], pauses, now) if seq in rows else 0
 
 
 def spare(tx: Tx, now: int, seq: int, pauses: Sequence[PauseView]) -> bool:
     """Extend a waiting delivery's deadline by its paused time. Return False if it would still be expired."""
-    row = _rows(tx, [seq])[seq]
-    amount = lost(row, pauses, now)
-    if not amount or row.deadline_at + amount <= now:
+    row = _read_aging_rows(tx, [seq])[seq]
+    extension_us = lost(row, pauses, now)
+    if not extension_us or row.deadline_at + extension_us <= now:
         return False
-    give(tx, now, {row: amount})
+    give(tx, now, {row: extension_us})
     return True
 
 
 def give(tx: Tx, now: int, amounts: Mapping[DeadlineRow, int]) -> None:
     """Extend each waiting delivery's deadline by the given microseconds and record that in its history."""
     if amounts:
-        table = json.dumps([[row.seq, amount, row.generation, row.fence] for row, amount in amounts.items()])
-        changed = len(tx.rows(sql("age_extend"), (table,)))
-        if changed != len(amounts):
-            raise AssertionError(f"only {changed} of {len(amounts)} deadlines were extended")
-        tx.run(sql("age_note"), (table, now))
+        rows_json = json.dumps([[row.seq, amount, row.generation, row.fence] for row, amount in amounts.items()])
+        updated_count = len(tx.rows(sql("age_extend"), (rows_json,)))
+        if updated_count != len(amounts):
+            raise AssertionError(f"only {updated_count} of {len(amounts)} deadlines were extended")
+        tx.run(sql("age_note"), (rows_json, now))
 
 
 def give_one(tx: Tx, now: int, seq: int, amount: int) -> None:
     """Extend the deadline of one waiting delivery, which the caller has locked."""
-    give(tx, now, {_rows(tx, [seq])[seq]: amount})
+    give(tx, now, {_read_aging_rows(tx, [seq])[seq]: amount})
 
 
 def tick(tx: Tx, now: int) -> bool:
@@ -309,53 +308,53 @@ def tick(tx: Tx, now: int) -> bool:
     pause = view(rows[0])
     if pause.ended_at is None:
         assert pause.until_at is not None  # only a timed pause can expire
-        _end(tx, now, pause, pause.until_at, ENGINE, OVER)
+        _end_pause(tx, now, pause, pause.until_at, ENGINE, OVER)
         gates.tidy(tx, now)
         return True
-    return _give_back(tx, now, rows[0]).moved
+    return _extend_deadlines(tx, now, rows[0]).moved
 
 
 def give_back(tx: Tx, now: int, number: int) -> DeadlineExtension:
     """Extend the next batch of deadlines for an ended pause."""
     rows = tx.rows(sql("pause_lock"), (number,))
-    return _give_back(tx, now, rows[0]) if rows else DeadlineExtension(done=True, moved=False)
+    return _extend_deadlines(tx, now, rows[0]) if rows else DeadlineExtension(done=True, moved=False)
 
 
-def _give_back(tx: Tx, now: int, ended: Row) -> DeadlineExtension:
+def _extend_deadlines(tx: Tx, now: int, pause_row: Row) -> DeadlineExtension:
     """Extend the deadlines of the next batch of deliveries affected by a pause, in seq order.
 
     If a delivery is locked, or is running and owed an extension, the next call starts from that delivery.
     """
-    pause, after = view(ended), ended[-1]
+    pause, after = view(pause_row), pause_row[-1]
     steady(tx, sort=False)
     pauses = stopping(tx)
-    by_name = {"tenant": "age_seqs_tenant", "destination": "age_seqs_destination"}
-    values: tuple[Any, ...] = (after, WINDOW)
-    if pause.kind in by_name:
-        count, last, live = tx.rows(sql(by_name[pause.kind]), (*values, pause.name))[0]
+    queries = {"tenant": "age_seqs_tenant", "destination": "age_seqs_destination"}
+    params: tuple[Any, ...] = (after, WINDOW)
+    if pause.kind in queries:
+        count, last_seq, live_json = tx.rows(sql(queries[pause.kind]), (*params, pause.name))[0]
     else:
-        count, last, live = tx.rows(sql("age_seqs_all"), values)[0]
-    seqs: list[int] = json.loads(live)
+        count, last_seq, live_json = tx.rows(sql("age_seqs_all"), params)[0]
+    seqs: list[int] = json.loads(live_json)
     chunk = seqs[:CHUNK]
-    rows = _rows(tx, chunk)
-    amounts: dict[DeadlineRow, int] = {}
-    stuck: int | None = None
+    rows = _read_aging_rows(tx, chunk)
+    extensions: dict[DeadlineRow, int] = {}
+    blocked_seq: int | None = None
     for seq in chunk:
         row = rows.get(seq)
-        amount = 0 if row is None else lost(row, pauses, now)
-        if row is None or (amount and row.disposition == Disposition.LEASED):
-            stuck = seq if stuck is None else stuck
-        elif amount and row.disposition == Disposition.WAITING:
-            amounts[row] = amount
-    give(tx, now, amounts)
-    reached = chunk[-1] if len(seqs) > CHUNK else last if last is not None else after
-    done = stuck is None and len(seqs) <= CHUNK and count < WINDOW
-    reached = reached if stuck is None else max(after, stuck - 1)
-    if done or reached > after:
-        tx.run(sql("pause_swept"), (pause.number, reached, now if done else None))
-    return DeadlineExtension(done, moved=done or bool(amounts) or reached > after)
+        extension_us = 0 if row is None else lost(row, pauses, now)
+        if row is None or (extension_us and row.disposition == Disposition.LEASED):
+            blocked_seq = seq if blocked_seq is None else blocked_seq
+        elif extension_us and row.disposition == Disposition.WAITING:
+            extensions[row] = extension_us
+    give(tx, now, extensions)
+    cursor = chunk[-1] if len(seqs) > CHUNK else last_seq if last_seq is not None else after
+    is_done = blocked_seq is None and len(seqs) <= CHUNK and count < WINDOW
+    cursor = cursor if blocked_seq is None else max(after, blocked_seq - 1)
+    if is_done or cursor > after:
+        tx.run(sql("pause_swept"), (pause.number, cursor, now if is_done else None))
+    return DeadlineExtension(is_done, moved=is_done or bool(extensions) or cursor > after)
 
 
-def _rows(tx: Tx, seqs: Sequence[int]) -> dict[int, DeadlineRow]:
+def _read_aging_rows(tx: Tx, seqs: Sequence[int]) -> dict[int, DeadlineRow]:
     rows = [DeadlineRow._make(row) for row in tx.rows(sql("age_rows"), (json.dumps(list(seqs)),))] if seqs else []
     return {row.seq: row for row in rows}

@@ -26,13 +26,13 @@ def clean_up(ledger: Ledger, stop: threading.Event | None = None) -> bool:
     # An idle worker writes nothing.
     if not ledger.peek_sync(lambda tx: tx.rows(sql("cleanup_due"), (now, now - HISTORY_US)))[0][0]:
         return False
-    while ledger.transact_sync(_step):
+    while ledger.transact_sync(_clean_up_step):
         if stop is not None and stop.is_set():
             break
     return True
 
 
-def _step(tx: Tx, now: int) -> bool:
+def _clean_up_step(tx: Tx, now: int) -> bool:
     """Run one cleanup step and return whether more work may remain."""
     if pauses.tick(tx, now):
         return True

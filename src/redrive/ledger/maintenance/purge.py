@@ -33,7 +33,7 @@ PURGED: Final = "retention.purged"
 _SPAN: Final = 2000
 _MAX_TRANSACTION_US: Final = DAY
 """Minimum age of a span before its summary is stored. No producer's transaction is assumed to stay open this long."""
-_PARTS: Final = (
+_DELETE_STATEMENTS: Final = (
     "purge_attempt",
     "purge_generation",
     "purge_dead_letter",
@@ -47,7 +47,7 @@ _PARTS: Final = (
     "purge_delivery",
 )
 """The statements that delete a delivery, child rows first."""
-_END: Final = 2**63 - 1
+_MAX_BIGINT: Final = 2**63 - 1
 _NEVER: Final = -1
 
 
@@ -74,36 +74,36 @@ def purge(
     chunk = CHUNK if chunk is None else chunk
     if chunk < 1 or (limit is not None and limit < 1):
         raise InvalidInput("chunk and limit must be 1 or more", param="chunk" if chunk < 1 else "limit")
-    run = _PurgeRun(ledger, rules, chunk, _END if limit is None else limit, dry_run)
-    began = first = time.monotonic()
+    run = _PurgeRun(ledger, rules, chunk, _MAX_BIGINT if limit is None else limit, dry_run)
+    step_started_at = started_at = time.monotonic()
     try:
         for _ in run.steps():
-            if between is not None and not between(time.monotonic() - began):
+            if between is not None and not between(time.monotonic() - step_started_at):
                 run.more = True
                 break
-            began = time.monotonic()
+            step_started_at = time.monotonic()
     except Exception:
         with contextlib.suppress(RedriveError):  # do not mask the original error
-            _record(run, actor, reason, time.monotonic() - first)
+            _audit_purge(run, actor, reason, time.monotonic() - started_at)
         raise
-    _record(run, actor, reason, time.monotonic() - first)
+    _audit_purge(run, actor, reason, time.monotonic() - started_at)
     return run.purged()
 
 
-def _record(run: _PurgeRun, actor: str, reason: str | None, took_s: float) -> None:
+def _audit_purge(run: _PurgeRun, actor: str, reason: str | None, duration_s: float) -> None:
     """Write an audit entry for a purge run, unless it deleted nothing.
 
     The entry has the counts, retention rules, duration and number of deliveries kept for open dead letters.
     """
-    done, cut = run.purged(), run.cuts[Disposition.DEAD]
-    if not done.anything or done.dry_run:
+    result, cutoff = run.purged(), run.cuts[Disposition.DEAD]
+    if not result.anything or result.dry_run:
         return
-    counts = {name: count for name, count in done.as_dict().items() if not isinstance(count, bool)}
-    held = run.ledger.peek_sync(lambda tx: tx.rows(sql("retention_held"), (cut,)))[0][0]
-    told = {**counts, "rules": str(run.rules), "held": held, "duration_us": int(took_s * 1e6)}
-    after = json.dumps(told, separators=(",", ":"))
+    counts = {name: count for name, count in result.as_dict().items() if not isinstance(count, bool)}
+    held_count = run.ledger.peek_sync(lambda tx: tx.rows(sql("retention_held"), (cutoff,)))[0][0]
+    details = {**counts, "rules": str(run.rules), "held": held_count, "duration_us": int(duration_s * 1e6)}
+    details_json = json.dumps(details, separators=(",", ":"))
     run.ledger.transact_sync(
-        lambda tx, now: append_audit(tx, now, actor, PURGED, "ledger", reason, None, after), "purge"
+        lambda tx, now: append_audit(tx, now, actor, PURGED, "ledger", reason, None, details_json), "purge"
     )
 
 
@@ -119,21 +119,21 @@ class _PurgeRun:
         self.more = False
         self.counts = dict.fromkeys(ENDED, 0)
         self.events = self.identities_forgotten = self.events_forgotten = 0
-        self.now, self.event_after, self.frontier = ledger.read_sync(self._begin)
-        self.cuts = {d: self._cut(rules.of(d)) for d in ENDED}
-        self.youngest = self._cut(rules.shortest)
+        self.now, self.event_after, self.frontier = ledger.read_sync(self._read_cursors)
+        self.cuts = {state: self._cutoff(rules.of(state)) for state in ENDED}
+        self.youngest = self._cutoff(rules.shortest)
         """Latest enqueue time that an expired delivery can have."""
 
-    def _begin(self, tx: Tx) -> tuple[int, int, int]:
+    def _read_cursors(self, tx: Tx) -> tuple[int, int, int]:
         _, event_after, _, _, frontier, _ = tx.rows(sql("retention_state"))[0]
         return ledger_now(tx, self.ledger.estimate()), event_after, frontier
 
-    def _cut(self, kept: int | None) -> int:
-        return _NEVER if kept is None else self.now - kept
+    def _cutoff(self, retention_us: int | None) -> int:
+        return _NEVER if retention_us is None else self.now - retention_us
 
     def purged(self) -> PurgeCounts:
         return PurgeCounts(
-            **{d.label: count for d, count in self.counts.items()},
+            **{state.label: count for state, count in self.counts.items()},
             events=self.events,
             identities_forgotten=self.identities_forgotten,
             events_forgotten=self.events_forgotten,
@@ -143,57 +143,61 @@ class _PurgeRun:
 
     def steps(self) -> Iterator[None]:
         if self.rules.shortest is not None:
-            yield from self._known_spans()
-            yield from self._new_spans()
+            yield from self._purge_known_spans()
+            yield from self._purge_new_spans()
         if self.rules.delivered is not None and not self.dry_run:
-            yield from self._lone_events()
+            yield from self._purge_unused_events()
         if self.rules.identity is not None:
-            yield from self._tombstones()
-            yield from self._due_times()
+            yield from self._purge_tombstones()
+            yield from self._purge_schedule_history()
 
     # Deliveries.
 
-    def _known_spans(self) -> Iterator[None]:
-        cuts = (*(self.cuts[d] for d in ENDED), self.youngest)
-        for after, last in self.ledger.read_sync(lambda tx: tx.rows(sql("retention_due"), cuts)):
+    def _purge_known_spans(self) -> Iterator[None]:
+        cutoffs = (*(self.cuts[state] for state in ENDED), self.youngest)
+        for after, last in self.ledger.read_sync(lambda tx: tx.rows(sql("retention_due"), cutoffs)):
             if self.left <= 0:
                 self.more = True
                 return
-            span = _Span(self, after, self._scan(after, last, _END))
+            span = _Span(self, after, self._scan(after, last, _MAX_BIGINT))
             yield from span.take()
             if not self.dry_run:
                 row = span.summary(last)
-                known = sql("retention_span_update" if span.stay else "retention_span_delete")
-                self._write(lambda tx, now: tx.run(known, row if span.stay else row[:2]))  # noqa: B023 - run at once
+                statement = sql("retention_span_update" if span.stay else "retention_span_delete")
+                self._write(lambda tx, now: tx.run(statement, row if span.stay else row[:2]))  # noqa: B023 - run at once
                 yield
 
-    def _new_spans(self) -> Iterator[None]:
+    def _purge_new_spans(self) -> Iterator[None]:
         after, recording = self.frontier, not self.dry_run
         while True:
             if self.left <= 0:
                 self.more = True
                 return
-            rows = self._scan(after, _END, _SPAN)
-            due = [row for row in rows if row[2] <= self.youngest]
-            span = _Span(self, after, due)
+            rows = self._scan(after, _MAX_BIGINT, _SPAN)
+            old_rows = [row for row in rows if row[2] <= self.youngest]
+            span = _Span(self, after, old_rows)
             yield from span.take()
             if not self._should_continue([row[2] for row in rows], self.youngest):
                 return
             after = rows[-1][0]
-            recording = recording and len(due) == _SPAN and max(row[2] for row in due) <= self.now - _MAX_TRANSACTION_US
+            recording = (
+                recording
+                and len(old_rows) == _SPAN
+                and max(row[2] for row in old_rows) <= self.now - _MAX_TRANSACTION_US
+            )
             if recording:
                 row = span.summary(after)
                 # If a concurrent run has stored a span with different bounds, let it store the following spans too.
                 recording = self._write(lambda tx, now: tx.run(sql("retention_span_insert"), row)) > 0  # noqa: B023
                 yield
 
-    def _should_continue(self, accepted: list[int], cut: int) -> bool:
+    def _should_continue(self, enqueue_times: list[int], cutoff: int) -> bool:
         """Return whether to scan another page, given the enqueue times in this page.
 
         The scan stops at a partial page or a page of only recent rows. A future timestamp comes from a clock that was
         ahead and says nothing about later rows.
         """
-        return len(accepted) == _SPAN and any(at <= cut or at > self.now for at in accepted)
+        return len(enqueue_times) == _SPAN and any(at <= cutoff or at > self.now for at in enqueue_times)
 
     def _scan(self, after: int, last: int, limit: int) -> list[Row]:
         def query(tx: Tx) -> list[Row]:
@@ -207,105 +211,110 @@ class _PurgeRun:
 
     def take(self, expired: list[tuple[int, Disposition]]) -> set[int]:
         """Delete deliveries in one transaction and return the seqs actually deleted."""
-        looked = dict(expired)
-        found: list[Row] = []
-        emptied = 0
+        expected_states = dict(expired)
+        deletable: list[Row] = []
+        purged_events = 0
 
         def operation(tx: Tx, now: int) -> int:
-            nonlocal found, emptied
+            nonlocal deletable, purged_events
             steady(tx)
             tx.rows(sql("purge_begin"))
-            locked = tx.rows(sql("purge_lock"), (int_array(tx, looked),))
-            found = [row for row in locked if row[1] == looked[row[0]]]
-            emptied = _delete(tx, now, found) if found else 0
+            locked = tx.rows(sql("purge_lock"), (int_array(tx, expected_states),))
+            deletable = [row for row in locked if row[1] == expected_states[row[0]]]
+            purged_events = _delete_deliveries(tx, now, deletable) if deletable else 0
             tx.rows(sql("purge_end"))
-            return len(found)
+            return len(deletable)
 
         self._write(operation)
-        for _, disposition, _ in found:
+        for _, disposition, _ in deletable:
             self.counts[Disposition(disposition)] += 1
-        self.events += emptied
-        self.left -= len(found)
-        return {row[0] for row in found}
+        self.events += purged_events
+        self.left -= len(deletable)
+        return {row[0] for row in deletable}
 
     # Events and tombstones.
 
-    def _lone_events(self) -> Iterator[None]:
+    def _purge_unused_events(self) -> Iterator[None]:
         """Delete the payloads of expired events without deliveries. Later runs start at the first unexpired event."""
-        looked = passed = self.event_after
-        cut = min(self.cuts[Disposition.DELIVERED], self.now - _MAX_TRANSACTION_US)
+        scanned_to = cursor = self.event_after
+        cutoff = min(self.cuts[Disposition.DELIVERED], self.now - _MAX_TRANSACTION_US)
         while True:
-            rows = self.ledger.read_sync(lambda tx, after=looked: tx.rows(sql("retention_events"), (after, _SPAN)))  # type: ignore[misc]
-            before, whole = passed, [number for number, at, there in rows if there and at <= cut]
-            if looked == passed:  # numbers are not in time order, so keep the cursor before the first unexpired event
-                passed = max((row[0] for row in takewhile(lambda row: row[1] <= cut, rows)), default=passed)
-            if whole or passed > before:
-                alone = self._empty(whole, before, passed)
+            rows = self.ledger.read_sync(lambda tx, after=scanned_to: tx.rows(sql("retention_events"), (after, _SPAN)))  # type: ignore[misc]
+            old_cursor, expired_events = (
+                cursor,
+                [number for number, at, has_payload in rows if has_payload and at <= cutoff],
+            )
+            if (
+                scanned_to == cursor
+            ):  # numbers are not in time order, so keep the cursor before the first unexpired event
+                cursor = max((row[0] for row in takewhile(lambda row: row[1] <= cutoff, rows)), default=cursor)
+            if expired_events or cursor > old_cursor:
+                owns_cursor = self._delete_event_payloads(expired_events, old_cursor, cursor)
                 yield
-                if not alone:
+                if not owns_cursor:
                     return
-            if not self._should_continue([row[1] for row in rows], cut):
+            if not self._should_continue([row[1] for row in rows], cutoff):
                 return
-            looked = rows[-1][0]
+            scanned_to = rows[-1][0]
 
-    def _empty(self, events: list[int], before: int, passed: int) -> bool:
+    def _delete_event_payloads(self, events: list[int], old_cursor: int, new_cursor: int) -> bool:
         """Delete the payloads of events without deliveries. Return False if another run has moved the cursor."""
-        emptied = 0
+        purged_count = 0
 
         def operation(tx: Tx, now: int) -> int:
-            nonlocal emptied
+            nonlocal purged_count
             steady(tx)
             tx.rows(sql("purge_begin"))
             tx.rows(sql("purge_event_lock"), (int_array(tx, events),))  # a backfill may be adding a delivery
-            emptied = tx.run(sql("purge_event"), (int_array(tx, events), now))
+            purged_count = tx.run(sql("purge_event"), (int_array(tx, events), now))
             tx.rows(sql("purge_end"))
-            return tx.run(sql("retention_events_passed"), (before, passed))
+            return tx.run(sql("retention_events_passed"), (old_cursor, new_cursor))
 
-        alone = self._write(operation) > 0
-        self.events += emptied
-        return alone
+        owns_cursor = self._write(operation) > 0
+        self.events += purged_count
+        return owns_cursor
 
-    def _tombstones(self) -> Iterator[None]:
-        cut = self._cut(self.rules.identity)
+    def _purge_tombstones(self) -> Iterator[None]:
+        cutoff = self._cutoff(self.rules.identity)
         if self.dry_run:
-            row = self.ledger.read_sync(lambda tx: tx.rows(sql("retention_tombstones"), (cut,)))[0]
+            row = self.ledger.read_sync(lambda tx: tx.rows(sql("retention_tombstones"), (cutoff,)))[0]
             self.identities_forgotten, self.events_forgotten = row
             return
-        for name in ("forget_identities", "forget_events"):
+        for statement in ("forget_identities", "forget_events"):
             while True:
                 if self.left_tombstones <= 0:
                     self.more = True
                     return
-                want = min(self.chunk, self.left_tombstones)
-                gone = self._forget(name, cut, want)
-                self.left_tombstones -= gone
-                if name == "forget_identities":
-                    self.identities_forgotten += gone
+                batch_size = min(self.chunk, self.left_tombstones)
+                deleted_count = self._delete_tombstones(statement, cutoff, batch_size)
+                self.left_tombstones -= deleted_count
+                if statement == "forget_identities":
+                    self.identities_forgotten += deleted_count
                 else:
-                    self.events_forgotten += gone
-                if gone:
+                    self.events_forgotten += deleted_count
+                if deleted_count:
                     yield
-                if gone < want:
+                if deleted_count < batch_size:
                     break
 
-    def _due_times(self) -> Iterator[None]:
+    def _purge_schedule_history(self) -> Iterator[None]:
         """Delete schedule run history that is older than the tombstone retention period."""
-        cut = self._cut(self.rules.identity)
-        known = [] if self.dry_run else self.ledger.read_sync(schedules.with_history)
-        for name in known:
-            while self._write(lambda tx, now: schedules.forget(tx, name, cut, self.chunk)) == self.chunk:  # noqa: B023
+        cutoff = self._cutoff(self.rules.identity)
+        schedule_names = [] if self.dry_run else self.ledger.read_sync(schedules.with_history)
+        for name in schedule_names:
+            while self._write(lambda tx, now: schedules.forget(tx, name, cutoff, self.chunk)) == self.chunk:  # noqa: B023
                 yield
 
-    def _forget(self, name: str, cut: int, want: int) -> int:
+    def _delete_tombstones(self, statement: str, cutoff: int, limit: int) -> int:
         def operation(tx: Tx, now: int) -> int:
             steady(tx)
             tx.rows(sql("purge_begin"))
-            gone = tx.rows(sql(name), (cut, want))
-            if gone and name == "forget_identities":
-                tx.run(sql("retention_count"), (0, max(row[0] for row in gone)))
-                tx.run(sql("foreign_forget"), (int_array(tx, (row[1] for row in gone)),))
+            deleted_rows = tx.rows(sql(statement), (cutoff, limit))
+            if deleted_rows and statement == "forget_identities":
+                tx.run(sql("retention_count"), (0, max(row[0] for row in deleted_rows)))
+                tx.run(sql("foreign_forget"), (int_array(tx, (row[1] for row in deleted_rows)),))
             tx.rows(sql("purge_end"))
-            return len(gone)
+            return len(deleted_rows)
 
         return self._write(operation)
 
@@ -324,51 +333,51 @@ class _Span:
             if ended_at is None or is_open:
                 self.stay, self._unfinished = True, 1
                 continue
-            end = Disposition(disposition)
-            if ended_at <= run.cuts[end]:
-                self._expired.append((seq, end, ended_at))
+            final_state = Disposition(disposition)
+            if ended_at <= run.cuts[final_state]:
+                self._expired.append((seq, final_state, ended_at))
             else:
-                self._keep(end, ended_at)
+                self._keep(final_state, ended_at)
 
-    def _keep(self, end: Disposition, ended_at: int) -> None:
+    def _keep(self, final_state: Disposition, ended_at: int) -> None:
         self.stay = True
-        self._oldest[end] = min(ended_at, self._oldest.get(end, ended_at))
+        self._oldest[final_state] = min(ended_at, self._oldest.get(final_state, ended_at))
 
     def take(self) -> Iterator[None]:
         """Delete expired deliveries up to the run's limit, yielding after each transaction."""
         run, expired = self._run, self._expired
         if run.dry_run:
-            for _, end, _ in expired[: run.left]:
-                run.counts[end] += 1
+            for _, state, _ in expired[: run.left]:
+                run.counts[state] += 1
             run.more = run.more or len(expired) > run.left
             run.left -= min(len(expired), run.left)
             return
         while expired and run.left > 0:
-            part, expired = expired[: min(run.chunk, run.left)], expired[min(run.chunk, run.left) :]
-            taken = run.take([(seq, end) for seq, end, _ in part])
-            for seq, end, ended_at in part:
-                if seq not in taken:
-                    self._keep(end, ended_at)  # locked or changed, so leave it for the next run
+            batch, expired = expired[: min(run.chunk, run.left)], expired[min(run.chunk, run.left) :]
+            deleted_seqs = run.take([(seq, state) for seq, state, _ in batch])
+            for seq, state, ended_at in batch:
+                if seq not in deleted_seqs:
+                    self._keep(state, ended_at)  # locked or changed, so leave it for the next run
             yield
-        for _, end, ended_at in expired:
-            self._keep(end, ended_at)
+        for _, state, ended_at in expired:
+            self._keep(state, ended_at)
             run.more = True
 
     def summary(self, last: int) -> tuple[int | None, ...]:
         """Build the row that records this scanned range's bounds, unfinished work and oldest remaining deliveries."""
-        return (self._after, last, self._run.now, self._unfinished, *(self._oldest.get(end) for end in ENDED))
+        return (self._after, last, self._run.now, self._unfinished, *(self._oldest.get(state) for state in ENDED))
 
 
-def _delete(tx: Tx, now: int, found: list[Row]) -> int:
+def _delete_deliveries(tx: Tx, now: int, rows: list[Row]) -> int:
     """Replace deliveries with tombstones and return the number of event payloads deleted."""
-    seqs = int_array(tx, (row[0] for row in found))
-    events = {row[2] for row in found if row[2] is not None}
-    shared = int_array(tx, sorted(events))
+    seqs = int_array(tx, (row[0] for row in rows))
+    events = {row[2] for row in rows if row[2] is not None}
+    event_array = int_array(tx, sorted(events))
     if events:
-        tx.rows(sql("purge_event_lock"), (shared,))
+        tx.rows(sql("purge_event_lock"), (event_array,))
     tx.run(sql("purge_identity"), (seqs, now))
-    for name in _PARTS:
-        tx.run(sql(name), (seqs,))
-    emptied = tx.run(sql("purge_event"), (shared, now)) if events else 0
-    tx.run(sql("retention_count"), (len(found), 0))
-    return emptied
+    for statement in _DELETE_STATEMENTS:
+        tx.run(sql(statement), (seqs,))
+    purged_events = tx.run(sql("purge_event"), (event_array, now)) if events else 0
+    tx.run(sql("retention_count"), (len(rows), 0))
+    return purged_events

@@ -34,7 +34,7 @@ _KIND: Final = attrgetter(
     *("handler", "tenant", "scope", "destination", "content_type", "envelope_version", "policy", "priority", "hold"),
     *("delay_us", "available_at", "parent", "merge", "budget"),
 )
-"""The attributes that many deliveries of a batch share, in the order of the parameters of :func:`_kind`."""
+"""The attributes that many deliveries of a batch share, in the order of the parameters of :func:`_encode_kind`."""
 _CREATED: Final = AcceptResult.CREATED
 _flow = lru_cache(maxsize=16384)(identity.flow_of)
 _share = lru_cache(maxsize=16384)(identity.share_of)
@@ -105,7 +105,7 @@ def accept_each(
     policies = dict(_policy_row(item.policy) for item in items)
     params = _accept_params(environment, items, range(len(items)), path, producer, 0, policies)
     rows = tx.rows(sql("accept"), params) if items else []
-    return [_enqueued(item, row) for item, row in zip(items, rows, strict=True)]
+    return [_decode_enqueued(item, row) for item, row in zip(items, rows, strict=True)]
 
 
 def send(tx: PsycopgTx, environment: str, order: EnqueueRequest, mode: int) -> Callable[[], dict[int, EnqueueResult]]:
@@ -116,10 +116,10 @@ def send(tx: PsycopgTx, environment: str, order: EnqueueRequest, mode: int) -> C
     items = order.items
     params = _accept_params(environment, items, [1] * len(items), order.path, order.producer, mode, policies_of(order))
     rows = tx.later(sql("accept_part"), params)
-    return lambda: {row[0] - 1: _enqueued(items[row[0] - 1], row) for row in rows()}
+    return lambda: {row[0] - 1: _decode_enqueued(items[row[0] - 1], row) for row in rows()}
 
 
-def _enqueued(item: NewDelivery, row: Row) -> EnqueueResult:
+def _decode_enqueued(item: NewDelivery, row: Row) -> EnqueueResult:
     _, seq, decided, info, state = row
     if decided == "created":
         return tuple.__new__(EnqueueResult, (seq, item.delivery_id, _CREATED, None))  # twice as fast as the constructor
@@ -133,32 +133,32 @@ def _accept(
     items = [item for order in orders for item in order.items]
     if not items:
         return [[] for _ in orders]
-    calls = [number for number, order in enumerate(orders, 1) for _ in order.items]
-    first = orders[0]
-    params = _accept_params(environment, items, calls, first.path, first.producer, mode, policies)
+    call_numbers = [number for number, order in enumerate(orders, 1) for _ in order.items]
+    first_order = orders[0]
+    params = _accept_params(environment, items, call_numbers, first_order.path, first_order.producer, mode, policies)
     rows = iter(tx.rows(sql("accept"), params))
-    return [[_enqueued(item, row) for item, row in zip(order.items, rows, strict=False)] for order in orders]
+    return [[_decode_enqueued(item, row) for item, row in zip(order.items, rows, strict=False)] for order in orders]
 
 
 def _accept_params(
     environment: str,
     items: Sequence[NewDelivery],
-    calls: Iterable[int],
+    call_numbers: Iterable[int],
     path: str,
     producer: str,
     mode: int,
     policies: dict[int, str],
 ) -> Params:
     kinds: dict[tuple[Any, ...], int] = {}
-    kind: list[int] = []
-    for shared, run in groupby(items, _KIND):  # comparing neighbours is faster than hashing each policy
-        kind += [kinds.setdefault(shared, len(kinds) + 1)] * len(list(run))
+    kind_numbers: list[int] = []
+    for shared_fields, run in groupby(items, _KIND):  # comparing neighbours is faster than hashing each policy
+        kind_numbers += [kinds.setdefault(shared_fields, len(kinds) + 1)] * len(list(run))
     payloads = [item.payload or b"" for item in items]
     return (
         environment,
-        f"[{','.join(starmap(_kind, kinds))}]",
-        array(kind),
-        array(calls),
+        f"[{','.join(starmap(_encode_kind, kinds))}]",
+        array(kind_numbers),
+        array(call_numbers),
         json.dumps([item.key_text for item in items]),
         b"".join([item.delivery_id for item in items]),
         b"".join([item.payload_hash for item in items]),
@@ -173,7 +173,7 @@ def _accept_params(
 
 
 @lru_cache(maxsize=1024)
-def _kind(
+def _encode_kind(
     handler: str,
     tenant: str,
     scope: str | None,
@@ -219,25 +219,27 @@ def _publish(tx: Tx, environment: str, orders: Sequence[PublishRequest], mode: i
     events = [event for order in orders for event in order.events]
     if not events:
         return [[] for _ in orders]
-    first = orders[0]
+    first_order = orders[0]
     params = (
         environment,
-        json.dumps([_head(event) for event in events]),
+        json.dumps([_event_header(event) for event in events]),
         b"".join([event.event_id for event in events]),
         b"".join([event.payload_hash for event in events]),
         b"".join([event.payload for event in events]),
         array(accumulate(len(event.payload) for event in events)),
         array(number for number, order in enumerate(orders, 1) for _ in order.events),
-        first.path,
-        first.producer,
+        first_order.path,
+        first_order.producer,
         mode,
-        first.path != ENGINES_PATH,
+        first_order.path != ENGINES_PATH,
     )
     rows = iter(tx.rows(sql("publish"), params))
-    return [[_published(event, *row) for event, row in zip(order.events, rows, strict=False)] for order in orders]
+    return [
+        [_decode_published(event, *row) for event, row in zip(order.events, rows, strict=False)] for order in orders
+    ]
 
 
-def _head(event: EventToInsert) -> dict[str, Any]:
+def _event_header(event: EventToInsert) -> dict[str, Any]:
     return {
         "key": event.event_key,
         "type": event.event_type,
@@ -250,11 +252,14 @@ def _head(event: EventToInsert) -> dict[str, Any]:
     }
 
 
-def _published(
-    event: EventToInsert, _: int, seq: int, said: str, seqs: str, ids: str, info: str | None
+def _decode_published(
+    event: EventToInsert, _: int, seq: int, decision_text: str, seqs: str, ids: str, info: str | None
 ) -> PublishResult:
-    decided = AcceptResult(said)
-    raw = bytes.fromhex(ids)
-    numbers = map(int, seqs.split(",")) if seqs else ()
-    deliveries = tuple(EnqueueResult(number, raw[16 * n : 16 * n + 16], decided) for n, number in enumerate(numbers))
+    decided = AcceptResult(decision_text)
+    raw_ids = bytes.fromhex(ids)
+    delivery_seqs = map(int, seqs.split(",")) if seqs else ()
+    deliveries = tuple(
+        EnqueueResult(number, raw_ids[16 * index : 16 * index + 16], decided)
+        for index, number in enumerate(delivery_seqs)
+    )
     return PublishResult(event.event_id, decided, deliveries, refusal_of(info))

@@ -54,10 +54,10 @@ class RequestWriter:
     def __init__(self, transactions: Transactions, notifier: Notifier, stamped: str) -> None:
         self._transactions = transactions
         self._notifier = notifier
-        self._stamped = stamped
+        self._ledger_identity = stamped
         self._connections = transactions.connections
-        self._stored: set[int] = set()
-        self._uncounted: Counter[str] = Counter()
+        self._stored_policies: set[int] = set()
+        self._unrecorded_rejections: Counter[str] = Counter()
         self._lock = threading.Lock()
 
     def close(self) -> None:
@@ -65,17 +65,17 @@ class RequestWriter:
 
     def stored(self, policies: Iterable[int]) -> bool:
         """Return whether these policy versions have been stored. A failover may have lost them since."""
-        return self._stored.issuperset(policies)
+        return self._stored_policies.issuperset(policies)
 
     def store_policies(self, policies: dict[int, str]) -> None:
         """Store new retry policies in a transaction of their own.
 
         Inserting them in the application's transaction would block other producers until it ended.
         """
-        missing = {version: spec for version, spec in policies.items() if version not in self._stored}
+        missing = {version: spec for version, spec in policies.items() if version not in self._stored_policies}
         if missing:
             self._transactions.write(lambda tx, now: tx.many(sql("policy_insert"), sorted(missing.items())), "policy")
-            self._stored.update(missing)
+            self._stored_policies.update(missing)
 
     def write(self, group: list[PendingWrite], notify: bool) -> list[PendingWrite]:
         """Write a batch in one statement and set each request's result or error.
@@ -85,25 +85,25 @@ class RequestWriter:
         """
         blocked: list[PendingWrite] = []
         parts = [group]
-        stops = 0
+        lock_timeouts = 0
         while parts:
             part = parts.pop()
             half = len(part) // 2
             try:
                 self._write(part, accept.BRIEF | (accept.NOTIFY if notify else 0))
             except Exception as exc:
-                if _blocked(exc):
-                    stops += 1
-                    if half and stops <= MOST_STOPS:
+                if _is_lock_timeout(exc):
+                    lock_timeouts += 1
+                    if half and lock_timeouts <= MOST_STOPS:
                         parts += [part[half:], part[:half]]
                     else:
                         blocked += part
-                elif half and not _disconnected(exc):
+                elif half and not _is_disconnect(exc):
                     parts += [part[half:], part[:half]]
                 else:
-                    for pending in part if not _disconnected(exc) else sum(parts, part):
+                    for pending in part if not _is_disconnect(exc) else sum(parts, part):
                         pending.error = exc
-                    if _disconnected(exc):
+                    if _is_disconnect(exc):
                         break
             else:
                 notify = False
@@ -120,7 +120,7 @@ class RequestWriter:
             self._write([pending], (accept.NOTIFY if notify else 0) | (accept.BRIEF if brief else accept.PATIENT))
         except Exception as exc:
             pending.error = exc
-            return not _blocked(exc)
+            return not _is_lock_timeout(exc)
         self._notifier.tell_own()
         return True
 
@@ -129,34 +129,36 @@ class RequestWriter:
         policies: dict[int, str] = {}
         for order in orders:
             policies.update(accept.policies_of(order))
-        began = time.monotonic()
+        started_at = time.monotonic()
         failures = 0
         while True:
             try:
                 with self._connections.use(fresh=failures > 0) as conn:
                     self._notifier.notifies_on(conn)
-                    maybe = any(pending.maybe_committed for pending in group)
+                    maybe_committed = any(pending.maybe_committed for pending in group)
                     since = min(pending.since for pending in group)
-                    now = mode | (accept.again(time.monotonic() - since) if maybe else 0)
+                    attempt_mode = mode | (accept.again(time.monotonic() - since) if maybe_committed else 0)
                     results = self._transactions.statement(
-                        conn, "enqueue", partial(self._take_all, orders, now, policies)
+                        conn, "enqueue", partial(self._take_all, orders, attempt_mode, policies)
                     )
                 break
             except LedgerError as exc:
-                gone = _disconnected(exc) or isinstance(exc, LedgerReadOnly)
-                if not (gone or _rolled_back(exc)) or time.monotonic() >= began + PATIENCE_S:
+                connection_lost = _is_disconnect(exc) or isinstance(exc, LedgerReadOnly)
+                if not (connection_lost or _is_rollback(exc)) or time.monotonic() >= started_at + PATIENCE_S:
                     raise
                 for pending in group:
-                    pending.maybe_committed = pending.maybe_committed or gone
+                    pending.maybe_committed = pending.maybe_committed or connection_lost
                 failures += 1
                 time.sleep(backoff(failures))
         with self._lock:
             if not self.stored(policies):  # a rejected call stores nothing, not even its policies
-                taken = [order for order, result in zip(orders, results, strict=True) if not accept.refused(result)]
-                self._stored.update(*map(accept.policies_of, taken))
+                accepted_orders = [
+                    order for order, result in zip(orders, results, strict=True) if not accept.refused(result)
+                ]
+                self._stored_policies.update(*map(accept.policies_of, accepted_orders))
             for pending in group:
-                self._uncounted.update(pending.rejected)
-            uncounted, self._uncounted = self._uncounted, Counter()
+                self._unrecorded_rejections.update(pending.rejected)
+            uncounted, self._unrecorded_rejections = self._unrecorded_rejections, Counter()
         for pending, result in zip(group, results, strict=True):
             pending.result = result
         if uncounted:
@@ -165,7 +167,7 @@ class RequestWriter:
     def _take_all(
         self, orders: list[WriteRequest[Any]], mode: int, policies: dict[int, str], tx: PostgresTx
     ) -> list[Any]:
-        return accept.take_all(tx, self._stamped, orders, mode, policies)
+        return accept.take_all(tx, self._ledger_identity, orders, mode, policies)
 
     def _count(self, counts: Counter[str]) -> None:
         """Increment the counters of rejected calls. On any error, keep the counts for the next write."""
@@ -176,21 +178,21 @@ class RequestWriter:
                 )
         except Exception:
             with self._lock:
-                self._uncounted.update(counts)
+                self._unrecorded_rejections.update(counts)
 
 
-def _state(exc: BaseException) -> str | None:
+def _sqlstate(exc: BaseException) -> str | None:
     return None if exc.__cause__ is None else state_of(exc.__cause__)
 
 
-def _disconnected(exc: BaseException) -> bool:
+def _is_disconnect(exc: BaseException) -> bool:
     return isinstance(exc, LedgerError) and exc.__cause__ is not None and lost(exc.__cause__)
 
 
-def _blocked(exc: BaseException) -> bool:
-    return _state(exc) == "55P03"
+def _is_lock_timeout(exc: BaseException) -> bool:
+    return _sqlstate(exc) == "55P03"
 
 
-def _rolled_back(exc: BaseException) -> bool:
+def _is_rollback(exc: BaseException) -> bool:
     """Return whether the server rolled back because of a deadlock or serialization failure."""
-    return (_state(exc) or "").startswith("40")
+    return (_sqlstate(exc) or "").startswith("40")

@@ -20,7 +20,7 @@ class BlockerMonitor:
         self._pid = pid
         self._every_s = every_s
         self._done = threading.Event()
-        self._seen: list[tuple[Any, ...]] = []
+        self._blockers: list[tuple[Any, ...]] = []
         self._thread = threading.Thread(target=self._poll, name="redrive-migrate-watch", daemon=True)
 
     def __enter__(self) -> Self:
@@ -36,20 +36,20 @@ class BlockerMonitor:
     def _poll(self) -> None:
         if self._done.wait(self._every_s):
             return
-        blockers = text_of("migration_blockers", self._url.schema).dollar
+        query = text_of("migration_blockers", self._url.schema).dollar
         try:
             with closing(connect(self._url)) as conn, translated(self._url.where):
                 while not self._done.is_set():
-                    self._seen = conn.execute(blockers, (self._pid,)).fetchall() or self._seen
+                    self._blockers = conn.execute(query, (self._pid,)).fetchall() or self._blockers
                     self._done.wait(self._every_s)
         except RedriveError:
             return  # The lock timeout is still reported, without the blocker.
 
     def told(self) -> str:
         """Describe the most recently seen blockers."""
-        if not self._seen:
+        if not self._blockers:
             return "the blocking session could not be identified"
-        return "it is held by " + ", ".join(_describe(*row) for row in self._seen[:5])
+        return "it is held by " + ", ".join(_describe(*row) for row in self._blockers[:5])
 
 
 def _describe(
@@ -57,8 +57,8 @@ def _describe(
 ) -> str:
     if pid is None:
         return "a prepared transaction"
-    about = [f"user {user!r}" if user else "", f"application {application!r}" if application else "", state or ""]
+    details = [f"user {user!r}" if user else "", f"application {application!r}" if application else "", state or ""]
     if seconds is not None:
-        about.append(f"in a transaction for {seconds} s")
-    shown = ", ".join(part for part in about if part)
-    return f"process {pid} ({shown})" if shown else f"process {pid}"
+        details.append(f"in a transaction for {seconds} s")
+    details_text = ", ".join(part for part in details if part)
+    return f"process {pid} ({details_text})" if details_text else f"process {pid}"

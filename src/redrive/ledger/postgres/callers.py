@@ -85,7 +85,7 @@ def sync_tx(connection: Any, schema: str) -> PostgresTx:
         return _sqlalchemy_tx(connection, schema)
     if is_of("django", kinds):
         return _django_tx(connection, schema)
-    raise _not_a_connection(connection)
+    raise _not_a_connection_error(connection)
 
 
 def async_tx(connection: Any, schema: str) -> PostgresTx | None:
@@ -99,7 +99,7 @@ def async_tx(connection: Any, schema: str) -> PostgresTx | None:
         return AsyncPsycopgTx(connection, schema)
     if kinds & _ASYNCPG:
         if connection.is_closed():
-            raise _closed()
+            raise _closed_error()
         if not connection.is_in_transaction():
             raise no_transaction("start a transaction: async with connection.transaction(): ...")
         return AsyncpgTx(connection, schema)
@@ -107,25 +107,25 @@ def async_tx(connection: Any, schema: str) -> PostgresTx | None:
         if hasattr(connection, "run_sync"):
             return None
         if not (hasattr(connection, "exec_driver_sql") or hasattr(connection, "get_bind")):
-            raise _not_a_connection(connection)
+            raise _not_a_connection_error(connection)
         raise not_async()
     if "psycopg.Connection" in kinds or (hasattr(connection, "vendor") and is_of("django", kinds)):
         raise not_async()
-    raise _not_a_connection(connection)
+    raise _not_a_connection_error(connection)
 
 
 def begun(tx: PostgresTx, stamped: str) -> int:
     """Check that the transaction is on the ledger identified by ``stamped``, and return ledger time."""
-    known, now, made = tx.rows(sql("caller_begin"))[0]
+    ledger_environment, now, created_at = tx.rows(sql("caller_begin"))[0]
     environment = stamped.partition("@")[0]
-    if known != environment:
+    if ledger_environment != environment:
         raise EnvironmentMismatch(
-            f"the ledger belongs to environment {known!r}, not {environment!r}",
+            f"the ledger belongs to environment {ledger_environment!r}, not {environment!r}",
             param="environment",
             hint="nothing was written; check the ledger URL and the environment setting",
         )
-    if f"{known}@{made}" != stamped:
-        raise _another_database("the ledger")
+    if f"{ledger_environment}@{created_at}" != stamped:
+        raise _wrong_database_error("the ledger")
     return int(now)
 
 
@@ -137,13 +137,13 @@ def _connection_errors(where: str) -> Iterator[None]:
     except (LedgerVersion, InvalidInput, EnvironmentMismatch) as exc:
         state = None if exc.__cause__ is None else state_of(exc.__cause__)
         if isinstance(exc, LedgerVersion) or state == "RD003":
-            raise _another_database(f"the ledger {where}") from exc
+            raise _wrong_database_error(f"the ledger {where}") from exc
         raise
 
 
 def _check_psycopg(connection: Any) -> None:
     if connection.closed:
-        raise _closed()
+        raise _closed_error()
     if connection.autocommit and connection.info.transaction_status.name == "IDLE":
         raise no_transaction("start a transaction: with connection.transaction(): ...")
 
@@ -154,9 +154,9 @@ def _sqlalchemy_tx(connection: Any, schema: str) -> PostgresSqlAlchemyTx:
     if hasattr(connection, "get_bind"):  # a Session
         connection = connection.connection()
     if not hasattr(connection, "exec_driver_sql"):
-        raise _not_a_connection(connection)
+        raise _not_a_connection_error(connection)
     if connection.dialect.name != "postgresql":
-        raise _another_database("the ledger")
+        raise _wrong_database_error("the ledger")
     if postgres_autocommits(connection.connection.dbapi_connection):
         raise no_transaction("use a connection without isolation_level AUTOCOMMIT")
     return PostgresSqlAlchemyTx(connection, schema)
@@ -164,13 +164,13 @@ def _sqlalchemy_tx(connection: Any, schema: str) -> PostgresSqlAlchemyTx:
 
 def _django_tx(connection: Any, schema: str) -> DjangoTx:
     if not hasattr(connection, "vendor"):
-        raise _not_a_connection(connection)
+        raise _not_a_connection_error(connection)
     if not check_django(connection, "postgresql"):
-        raise _another_database("the ledger")
+        raise _wrong_database_error("the ledger")
     return DjangoTx(connection, schema)
 
 
-def _another_database(ledger: str) -> InvalidInput:
+def _wrong_database_error(ledger: str) -> InvalidInput:
     return InvalidInput(
         f"the connection is not to the database of {ledger}, or has no access to its schema",
         param="connection",
@@ -178,10 +178,10 @@ def _another_database(ledger: str) -> InvalidInput:
     )
 
 
-def _closed() -> InvalidInput:
+def _closed_error() -> InvalidInput:
     return InvalidInput("the connection is closed", param="connection")
 
 
-def _not_a_connection(connection: Any) -> InvalidInput:
+def _not_a_connection_error(connection: Any) -> InvalidInput:
     hint = "pass a psycopg, asyncpg, SQLAlchemy or Django connection, or a SQLAlchemy session"
     return not_a_connection(connection, hint)

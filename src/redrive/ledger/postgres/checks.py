@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 FEW: Final = 10
 """Warn if fewer than this many connections are free."""
-_WANTED: Final[Mapping[str, tuple[tuple[str, ...], bool, str]]] = {
+_EXPECTED_SETTINGS: Final[Mapping[str, tuple[tuple[str, ...], bool, str]]] = {
     # name: (accepted values, whether another value is a failure rather than a warning, advice)
     "fsync": (("on",), True, "set fsync = on: without it a crash of the host can destroy the whole database"),
     "full_page_writes": (
@@ -65,62 +65,62 @@ def look(url: PostgresUrl, environment: str) -> Iterator[CheckResult]:
             problem = "commits wait for a synchronous standby, but none is connected"
             yield checks.failed("replication", problem, "start the standby, or clear synchronous_standby_names")
         elif standbys := _rows(conn, url, "check_standbys"):
-            yield _replication(standbys)
-        yield from _settings(dict(_rows(conn, url, "check_settings")))
-        yield _clock(conn, url)
-        yield _pooler(conn, url)
-        yield _headroom(*_rows(conn, url, "check_connections")[0])
-        yield from _ledger(conn, url, environment, server.user)
+            yield _check_replication(standbys)
+        yield from _check_settings(dict(_rows(conn, url, "check_settings")))
+        yield _check_clock(conn, url)
+        yield _check_pooler(conn, url)
+        yield _check_connection_headroom(*_rows(conn, url, "check_connections")[0])
+        yield from _check_ledger(conn, url, environment, server.user)
 
 
-def _settings(found: Mapping[str, str]) -> Iterator[CheckResult]:
-    for name, (good, vital, advice) in _WANTED.items():
-        value = found.get(name, "unknown")
-        if value in good:
+def _check_settings(settings: Mapping[str, str]) -> Iterator[CheckResult]:
+    for name, (accepted_values, is_required, advice) in _EXPECTED_SETTINGS.items():
+        value = settings.get(name, "unknown")
+        if value in accepted_values:
             yield checks.ok(name, value)
         else:
-            yield (checks.failed if vital else checks.warning)(name, value, advice)
+            yield (checks.failed if is_required else checks.warning)(name, value, advice)
 
 
-def _replication(standbys: list[tuple[Any, ...]]) -> CheckResult:
+def _check_replication(standbys: list[tuple[Any, ...]]) -> CheckResult:
     modes = {True: "synchronous", False: "asynchronous", None: "unknown mode"}
-    value = "standbys: " + ", ".join(f"{name or 'unnamed'} ({modes[waits]})" for name, waits in standbys)
-    if any(waits is False for _, waits in standbys):
+    value = "standbys: " + ", ".join(f"{name or 'unnamed'} ({modes[is_sync]})" for name, is_sync in standbys)
+    if any(is_sync is False for _, is_sync in standbys):
         advice = (
             "promoting an asynchronous standby loses recently accepted work and repeats recently finished work; "
             "to prevent that, set synchronous_standby_names and synchronous_commit = on, and promote only a "
             "synchronous standby"
         )
         return checks.warning("replication", value, advice)
-    if any(waits is None for _, waits in standbys):
+    if any(is_sync is None for _, is_sync in standbys):
         return checks.warning("replication", value, "to see the modes, run this check as a member of pg_monitor")
     return checks.ok("replication", value)
 
 
-def _clock(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResult:
+def _check_clock(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResult:
     """Measure clock skew, using the fastest of three round trips."""
-    looks = []
+    samples = []
     for _ in range(3):
         before = time.time_ns() // 1000
-        (theirs,) = _rows(conn, url, "check_clock")[0]
+        (server_time,) = _rows(conn, url, "check_clock")[0]
         after = time.time_ns() // 1000
-        looks.append((after - before, (before + after) // 2 - theirs))
-    took, difference = min(looks)
-    return checks.clock(difference, took // 2 + 1, "the server")
+        samples.append((after - before, (before + after) // 2 - server_time))
+    round_trip_us, skew_us = min(samples)
+    return checks.clock(skew_us, round_trip_us // 2 + 1, "the server")
 
 
-def _pooler(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResult:
+def _check_pooler(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResult:
     """Detect a connection pooler by its fake backend PID, and transaction pooling by clients sharing a session."""
     (pid,) = _rows(conn, url, "check_pid")[0]
     if pid == conn.info.backend_pid:
         return checks.ok("pooler", "none")
-    with closing(connect(url, bare=True)) as other, translated(url.where):
+    with closing(connect(url, bare=True)) as second_conn, translated(url.where):
         (pid,) = _rows(conn, url, "check_pid")[0]
-        other.execute("BEGIN")
-        (theirs,) = _rows(other, url, "check_pid")[0]
-        shared = theirs == pid or _rows(conn, url, "check_pid")[0][0] != pid
-        other.execute("ROLLBACK")
-    if not shared:
+        second_conn.execute("BEGIN")
+        (second_pid,) = _rows(second_conn, url, "check_pid")[0]
+        shares_sessions = second_pid == pid or _rows(conn, url, "check_pid")[0][0] != pid
+        second_conn.execute("ROLLBACK")
+    if not shares_sessions:
         return checks.ok("pooler", "one session per client")
     if url.detect_pooler:
         connect(url).close()  # selects the mode that the application would use
@@ -132,50 +132,54 @@ def _pooler(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResult:
     return checks.failed("pooler", "one session per transaction", advice)
 
 
-def _headroom(server: int, used: int, database: int, in_database: int, user: int, of_user: int) -> CheckResult:
-    limits = [("max_connections", server - used)]
-    if database >= 0:
-        limits.append(("the database's CONNECTION LIMIT", database - in_database))
-    if user >= 0:
-        limits.append(("the user's CONNECTION LIMIT", user - of_user))
-    which, free = min(limits, key=lambda limit: limit[1])
-    value = f"{max(free, 0)} free ({which})"
-    if free >= FEW:
+def _check_connection_headroom(
+    server_limit: int, server_used: int, database_limit: int, database_used: int, user_limit: int, user_used: int
+) -> CheckResult:
+    limits = [("max_connections", server_limit - server_used)]
+    if database_limit >= 0:
+        limits.append(("the database's CONNECTION LIMIT", database_limit - database_used))
+    if user_limit >= 0:
+        limits.append(("the user's CONNECTION LIMIT", user_limit - user_used))
+    limit_name, free_count = min(limits, key=lambda limit: limit[1])
+    value = f"{max(free_count, 0)} free ({limit_name})"
+    if free_count >= FEW:
         return checks.ok("connections", value)
     return checks.warning(
         "connections",
         value,
-        f"each worker needs several connections: raise {which}, or use a pooler and add pooled=on to the ledger URL",
+        f"each worker needs several connections: raise {limit_name}, or use a pooler and add pooled=on to the ledger URL",
     )
 
 
-def _ledger(conn: psycopg.Connection[Any], url: PostgresUrl, environment: str, user: str) -> Iterator[CheckResult]:
-    missing = _rows(conn, url, "check_privileges", url.schema)
-    if missing:
-        yield _privileges(missing, url.schema, user)
-    if any(kind == "SCHEMA" or what == "SELECT" for kind, _, what in missing):
+def _check_ledger(
+    conn: psycopg.Connection[Any], url: PostgresUrl, environment: str, user: str
+) -> Iterator[CheckResult]:
+    missing_privileges = _rows(conn, url, "check_privileges", url.schema)
+    if missing_privileges:
+        yield _check_privileges(missing_privileges, url.schema, user)
+    if any(kind == "SCHEMA" or privilege == "SELECT" for kind, _, privilege in missing_privileges):
         return  # The remaining checks need read access.
     try:
         version = migrate.version_of(conn, url)
-        lacks = migrate.pending(conn, url).todo if version else ()
+        pending = migrate.pending(conn, url).todo if version else ()
     except RedriveError as error:
         yield checks.refused("schema", error)
         return
     yield from checks.schema(migrate.migrations(), version)
     if version == 0:
         return
-    if any(step.version == install.ROW for step in lacks):
-        yield _functions(migrate.installed(conn, url), migrate.missing_functions(conn, url))
-    if not missing:
+    if any(migration.version == install.ROW for migration in pending):
+        yield _check_functions(migrate.installed(conn, url), migrate.missing_functions(conn, url))
+    if not missing_privileges:
         yield checks.ok("privileges", f"user {user} has all privileges that a worker needs")
     migrate.check_environment(conn, url, environment)
     yield checks.ok("environment", environment)
-    if not missing and not lacks:
-        yield _sequences(_rows(conn, url, "check_sequences"))
-        yield _claim(conn, url)
+    if not missing_privileges and not pending:
+        yield _check_sequences(_rows(conn, url, "check_sequences"))
+        yield _check_claim(conn, url)
 
 
-def _sequences(sequences: list[tuple[Any, ...]]) -> CheckResult:
+def _check_sequences(sequences: list[tuple[Any, ...]]) -> CheckResult:
     fixes = {name: statement for name, is_behind, statement in sequences if is_behind}
     if not fixes:
         return checks.ok("sequences", "none is behind its table")
@@ -186,7 +190,7 @@ def _sequences(sequences: list[tuple[Any, ...]]) -> CheckResult:
     )
 
 
-def _claim(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResult:
+def _check_claim(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResult:
     """Check that the query with which workers claim deliveries runs, using a nonexistent handler and rolling back."""
     try:
         with translated(url.where), conn.transaction(force_rollback=True):
@@ -196,8 +200,8 @@ def _claim(conn: psycopg.Connection[Any], url: PostgresUrl) -> CheckResult:
     return checks.ok("claim", "ran an empty claim and rolled it back")
 
 
-def _functions(there: install.InstalledFunctions | None, missing: list[str]) -> CheckResult:
-    release = "an earlier release" if there is None else f"redrive {there.release}"
+def _check_functions(installed: install.InstalledFunctions | None, missing: list[str]) -> CheckResult:
+    release = "an earlier release" if installed is None else f"redrive {installed.release}"
     if missing:
         return checks.failed(
             "functions", f"installed by {release}, missing {', '.join(missing[:3])}", "run: redrive migrate"
@@ -205,13 +209,13 @@ def _functions(there: install.InstalledFunctions | None, missing: list[str]) -> 
     return checks.warning("functions", f"installed by {release}", "run: redrive migrate")
 
 
-def _privileges(missing: list[tuple[Any, ...]], schema: str, user: str) -> CheckResult:
-    who = '"' + user.replace('"', '""') + '"'
+def _check_privileges(missing: list[tuple[Any, ...]], schema: str, user: str) -> CheckResult:
+    quoted_user = '"' + user.replace('"', '""') + '"'
     grants = {
-        "SCHEMA": f"GRANT USAGE ON SCHEMA {schema} TO {who}",
-        "TABLE": f"GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA {schema} TO {who}",
-        "SEQUENCE": f"GRANT USAGE ON ALL SEQUENCES IN SCHEMA {schema} TO {who}",
-        "FUNCTION": f"GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA {schema} TO {who}",
+        "SCHEMA": f"GRANT USAGE ON SCHEMA {schema} TO {quoted_user}",
+        "TABLE": f"GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA {schema} TO {quoted_user}",
+        "SEQUENCE": f"GRANT USAGE ON ALL SEQUENCES IN SCHEMA {schema} TO {quoted_user}",
+        "FUNCTION": f"GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA {schema} TO {quoted_user}",
     }
     kinds = list(dict.fromkeys(kind for kind, _, _ in missing))
     kind, name, privilege = missing[0]

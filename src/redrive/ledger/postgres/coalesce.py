@@ -62,12 +62,12 @@ class Coalescer:
         self._thread: threading.Thread | None = None
         self._lock = threading.Lock()
         self._closed = False
-        self._notified = float("-inf")
-        self._owed = False
+        self._notified_at = float("-inf")
+        self._notify_pending = False
         self._next_batch: list[PendingWrite] = []
-        self._aside: DaemonExecutor | None = None
-        self._aside_keys: Counter[bytes] = Counter()
-        self._aside_count = 0
+        self._blocked_executor: DaemonExecutor | None = None
+        self._blocked_keys: Counter[bytes] = Counter()
+        self._blocked_count = 0
 
     def take(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         """Submit a request and block until it is committed."""
@@ -81,7 +81,7 @@ class Coalescer:
             else:
                 future.set_result(pending.result)
 
-        self._put(PendingWrite(order, rejected, deliver, None))
+        self._submit(PendingWrite(order, rejected, deliver, None))
         return fork.result_of(future)
 
     async def take_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
@@ -97,15 +97,15 @@ class Coalescer:
             else:
                 future.set_result(pending.result)
 
-        self._put(PendingWrite(order, rejected, deliver, loop))
+        self._submit(PendingWrite(order, rejected, deliver, loop))
         return await future
 
-    def _put(self, pending: PendingWrite) -> None:
+    def _submit(self, pending: PendingWrite) -> None:
         with self._lock:
             if self._closed:
                 raise LedgerError("the ledger is closed")
             if self._thread is None:
-                self._thread = start_thread(self._work, "redrive-accept")
+                self._thread = start_thread(self._run, "redrive-accept")
             self._queue.put(pending)
 
     def close(self) -> None:
@@ -117,21 +117,21 @@ class Coalescer:
             self._queue.put(None)
         if self._thread is not None:
             self._thread.join()
-        if self._aside is not None:
-            self._aside.shutdown(wait=True)
-        if self._owed:
+        if self._blocked_executor is not None:
+            self._blocked_executor.shutdown(wait=True)
+        if self._notify_pending:
             self._wake_now()
 
-    def _work(self) -> None:
+    def _run(self) -> None:
         while True:
-            group = self._gather()
+            group = self._next_group()
             if not group and self._closed and self._queue.empty():
                 return
             if group:
                 self._write(group)
 
     def _write(self, group: list[PendingWrite]) -> None:
-        notify = self._due()
+        notify = self._claim_notify_slot()
         blocked: list[PendingWrite] = []
         try:
             blocked = self._writer.write(group, notify)
@@ -139,39 +139,39 @@ class Coalescer:
             for pending in group:
                 if pending.result is None:  # a request with a result was committed before the error
                     pending.error = pending.error or exc
-        left = set(map(id, blocked))
-        done = [pending for pending in group if id(pending) not in left]
-        self._written(notify, any(pending.error is None for pending in done))
-        self._hand_back(done)
+        blocked_ids = set(map(id, blocked))
+        finished = [pending for pending in group if id(pending) not in blocked_ids]
+        self._after_write(notify, any(pending.error is None for pending in finished))
+        self._deliver_results(finished)
         for pending in blocked:
-            self._put_aside(pending)
+            self._defer_blocked(pending)
 
     # Notifying.
 
     def may_notify(self) -> bool:
         """Return whether an application's transaction may send NOTIFY now. A skipped one is not sent later."""
-        return self._due()
+        return self._claim_notify_slot()
 
-    def _due(self) -> bool:
+    def _claim_notify_slot(self) -> bool:
         with self._lock:
             now = self._clock()
-            if self._wake is None or now - self._notified < NOTIFY_EVERY_S:
+            if self._wake is None or now - self._notified_at < NOTIFY_EVERY_S:
                 return False
-            self._notified = now
+            self._notified_at = now
             return True
 
-    def _written(self, notified: bool, something: bool) -> None:
+    def _after_write(self, notified: bool, wrote_any: bool) -> None:
         """After a write, record whether workers still need a NOTIFY to wake them.
 
         A NOTIFY sent in an application's transaction does not count, because it might be rolled back.
         """
         with self._lock:
-            if something and self._wake is not None:
-                self._owed = not notified
+            if wrote_any and self._wake is not None:
+                self._notify_pending = not notified
 
     def _wake_now(self) -> None:
         with self._lock:
-            self._notified, self._owed = self._clock(), False
+            self._notified_at, self._notify_pending = self._clock(), False
         assert self._wake is not None
         try:
             self._wake()
@@ -180,97 +180,97 @@ class Coalescer:
 
     # Requests blocked by other transactions.
 
-    def _put_aside(self, pending: PendingWrite) -> None:
+    def _defer_blocked(self, pending: PendingWrite) -> None:
         with self._lock:
-            if self._aside is None:
-                self._aside = DaemonExecutor(ASIDE, "redrive-aside")
-            self._aside_count += 1
-            self._aside_keys.update(set(keys_of(pending.order)))
+            if self._blocked_executor is None:
+                self._blocked_executor = DaemonExecutor(ASIDE, "redrive-aside")
+            self._blocked_count += 1
+            self._blocked_keys.update(set(keys_of(pending.order)))
         try:
-            self._aside.submit(self._work_aside, pending)
+            self._blocked_executor.submit(self._retry_blocked, pending)
         except RuntimeError as exc:  # no thread could be started
-            self._leave_aside(pending)
+            self._untrack_blocked(pending)
             pending.error = LedgerBusy(
                 f"could not start a thread to wait for a conflicting transaction: {exc}", hint="try again"
             )
-            self._hand_back([pending])
+            self._deliver_results([pending])
 
-    def _leave_aside(self, pending: PendingWrite) -> None:
+    def _untrack_blocked(self, pending: PendingWrite) -> None:
         with self._lock:
-            self._aside_count -= 1
-            self._aside_keys.subtract(set(keys_of(pending.order)))
-            self._aside_keys = +self._aside_keys
+            self._blocked_count -= 1
+            self._blocked_keys.subtract(set(keys_of(pending.order)))
+            self._blocked_keys = +self._blocked_keys
 
-    def _work_aside(self, pending: PendingWrite) -> None:
+    def _retry_blocked(self, pending: PendingWrite) -> None:
         # With more blocked requests than threads, wait only briefly: the next request may already be unblocked.
-        brief = self._aside_count > ASIDE or pending.tries == 0
+        brief = self._blocked_count > ASIDE or pending.tries == 0
         pending.tries += 1
-        late = time.monotonic() - pending.since >= PATIENCE_S
-        notify = self._due()
+        is_overdue = time.monotonic() - pending.since >= PATIENCE_S
+        notify = self._claim_notify_slot()
         try:
-            if not self._writer.write_aside(pending, notify, brief) and not late:
-                assert self._aside is not None
+            if not self._writer.write_aside(pending, notify, brief) and not is_overdue:
+                assert self._blocked_executor is not None
                 try:
-                    self._aside.submit(self._work_aside, pending)
+                    self._blocked_executor.submit(self._retry_blocked, pending)
                 except RuntimeError:  # the pool has shut down, so finish in this thread
-                    self._work_aside(pending)
+                    self._retry_blocked(pending)
                 return
         except BaseException as exc:
             pending.error = pending.error or exc
-        self._leave_aside(pending)
-        self._written(notify, pending.error is None)
+        self._untrack_blocked(pending)
+        self._after_write(notify, pending.error is None)
         self._queue.put(None)
-        self._hand_back([pending])
+        self._deliver_results([pending])
 
-    def _gather(self) -> list[PendingWrite]:
+    def _next_group(self) -> list[PendingWrite]:
         """Collect the next batch of requests that can share a statement."""
         group: list[PendingWrite] = []
         keys: set[bytes] = set()
-        put_off, self._next_batch = self._next_batch, []
-        items = held = 0
+        carried_over, self._next_batch = self._next_batch, []
+        item_count = byte_count = 0
 
-        def fits(pending: PendingWrite) -> bool:
-            nonlocal items, held
+        def try_add(pending: PendingWrite) -> bool:
+            nonlocal item_count, byte_count
             order = pending.order
-            first = group[0].order if group else order
-            own = set(keys_of(order))
-            if self._aside_keys and not own.isdisjoint(self._aside_keys):
-                self._put_aside(pending)
+            first_order = group[0].order if group else order
+            order_keys = set(keys_of(order))
+            if self._blocked_keys and not order_keys.isdisjoint(self._blocked_keys):
+                self._defer_blocked(pending)
                 return True
-            length = _length(order)
+            length = _payload_bytes(order)
             if (
-                type(order) is not type(first)
-                or (order.path, order.producer) != (first.path, first.producer)
-                or not keys.isdisjoint(own)
-                or (group and (items + size(order) > MOST_ITEMS or held + length > MOST_BYTES))
+                type(order) is not type(first_order)
+                or (order.path, order.producer) != (first_order.path, first_order.producer)
+                or not keys.isdisjoint(order_keys)
+                or (group and (item_count + size(order) > MOST_ITEMS or byte_count + length > MOST_BYTES))
             ):
                 return False
-            items += size(order)
-            held += length
-            keys.update(own)
+            item_count += size(order)
+            byte_count += length
+            keys.update(order_keys)
             group.append(pending)
             return True
 
-        for pending in put_off:
-            if not fits(pending):
+        for pending in carried_over:
+            if not try_add(pending):
                 self._next_batch.append(pending)
         while not self._next_batch:
             try:
                 if group or self._closed:
-                    job = self._queue.get_nowait()
+                    request = self._queue.get_nowait()
                 else:
-                    job = self._queue.get(timeout=NOTIFY_EVERY_S if self._owed else None)
+                    request = self._queue.get(timeout=NOTIFY_EVERY_S if self._notify_pending else None)
             except queue.Empty:
-                if not group and self._owed:
+                if not group and self._notify_pending:
                     self._wake_now()
                 break
-            if job is None:
+            if request is None:
                 break
-            if not fits(job):
-                self._next_batch.append(job)
+            if not try_add(request):
+                self._next_batch.append(request)
         return group
 
-    def _hand_back(self, group: list[PendingWrite]) -> None:
+    def _deliver_results(self, group: list[PendingWrite]) -> None:
         by_loop: dict[asyncio.AbstractEventLoop | None, list[PendingWrite]] = {}
         for pending in group:
             by_loop.setdefault(pending.loop, []).append(pending)
@@ -287,6 +287,6 @@ def _deliver_all(group: list[PendingWrite]) -> None:
         pending.deliver(pending)
 
 
-def _length(order: WriteRequest[Any]) -> int:
+def _payload_bytes(order: WriteRequest[Any]) -> int:
     parts: Sequence[Any] = order.items if isinstance(order, EnqueueRequest) else getattr(order, "events", ())
     return sum(len(part.payload or b"") for part in parts)

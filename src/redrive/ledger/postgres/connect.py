@@ -36,7 +36,7 @@ APPLICATION: Final = "redrive"
 CONNECT_TIMEOUT_S: Final = 5
 DEAD_PEER_MS: Final = 10_000
 """Milliseconds without a TCP acknowledgement after which the connection is considered dead."""
-_GONE: Final = frozenset({"OperationalError", "InternalError", "ConnectionError"})
+_CONNECTION_ERROR_NAMES: Final = frozenset({"OperationalError", "InternalError", "ConnectionError"})
 """Names of the PEP 249 and built-in exceptions that mean a lost connection when they have no SQLSTATE.
 
 psycopg raises InternalError when one query gets two results: a pooler's final error and the disconnect.
@@ -44,7 +44,7 @@ psycopg raises InternalError when one query gets two results: a pooler's final e
 SCHEMES: Final = ("postgresql://", "postgres://")
 _AUTHORITY: Final = re.compile(r"postgres(?:ql)?://([^/?#]*)(.*)", re.DOTALL)
 _HOST: Final = re.compile(r"(\[[^]@]*\]|[^]\[:@]*)(:\d{0,5})?")
-_SHOWN: Final = ("schema", "host", "port", "dbname", "service", "notify", "pooled")
+_DISPLAYED_PARAMETERS: Final = ("schema", "host", "port", "dbname", "service", "notify", "pooled")
 _OPTIONS: Final = " ".join(
     f"-c {setting}"
     for setting in (
@@ -61,7 +61,7 @@ _REFUSALS: Final = ("unsupported startup parameter", "command-line options")
 _EXPECTED_SETTINGS: Final = ("10s", "1min")
 """The expected values of two startup options, checked because some poolers drop the options silently."""
 _SCHEMA: Final = re.compile(r"[a-z_][a-z0-9_]{0,47}")
-_WORDS: Final = (
+_RESERVED_TEXT: Final = (
     "all analyse analyze and any array as asc asymmetric authorization binary both case cast check "
     "collate collation column concurrently constraint create cross current_catalog current_date "
     "current_role current_schema current_time current_timestamp current_user default deferrable desc "
@@ -71,9 +71,9 @@ _WORDS: Final = (
     "references returning right select session_user similar some symmetric table tablesample then to "
     "trailing true union unique user using variadic verbose when where window with"
 )
-_RESERVED: Final = frozenset(_WORDS.split())
+_RESERVED: Final = frozenset(_RESERVED_TEXT.split())
 """Reserved words. They cannot be schema names, because redrive's statements do not quote the schema."""
-_open: WeakSet[psycopg.Connection[Any]] = WeakSet()
+_open_connections: WeakSet[psycopg.Connection[Any]] = WeakSet()
 """All connections that redrive has open in this process."""
 _log = logging.getLogger("redrive.ledger")
 _NUMBERED_KEY: Final = re.compile(
@@ -81,7 +81,7 @@ _NUMBERED_KEY: Final = re.compile(
     r"_pkey|gate_gate_key)\b"
 )
 """The unique constraints on columns that a sequence fills."""
-_SWITCH: Final = {"on": True, "true": True, "1": True, "off": False, "false": False, "0": False}
+_BOOLEAN_WORDS: Final = {"on": True, "true": True, "1": True, "off": False, "false": False, "0": False}
 
 
 @dataclass(slots=True, unsafe_hash=True)
@@ -132,23 +132,23 @@ class PostgresUrl:
         database = unquote(parts.path.lstrip("/"))
         if not database or "\x00" in text:
             raise _invalid_url("the database name is missing")
-        own: dict[str, str] = {}
-        rest = []
+        redrive_params: dict[str, str] = {}
+        libpq_params = []
         for name, value in parse_qsl(parts.query, keep_blank_values=True):
             if name in ("schema", "notify", "pooled"):
-                own[name] = value
+                redrive_params[name] = value
             else:
-                rest.append((name, value))
-        schema = own.get("schema", "redrive")
+                libpq_params.append((name, value))
+        schema = redrive_params.get("schema", "redrive")
         if not _SCHEMA.fullmatch(schema) or schema.startswith("pg_") or schema in _RESERVED:
             raise ConfigError(
                 "the schema name must have at most 48 lowercase letters, digits and underscores, "
                 "and must not start with a digit or pg_ or be a reserved SQL word",
                 param="ledger",
             )
-        pooled = _switch(own, "pooled", False)
-        notify = _switch(own, "notify", not pooled)
-        given = {name for name, _ in rest}
+        pooled = _parse_switch(redrive_params, "pooled", False)
+        notify = _parse_switch(redrive_params, "notify", not pooled)
+        explicit_names = {name for name, _ in libpq_params}
         defaults = {
             "application_name": APPLICATION,
             "client_encoding": "utf8",
@@ -158,32 +158,38 @@ class PostgresUrl:
             "keepalives_count": "3",
             "tcp_user_timeout": str(DEAD_PEER_MS),
         }
-        has_several_hosts = "," in (dict(rest).get("host") or hosts or os.environ.get("PGHOST", ""))
+        has_several_hosts = "," in (dict(libpq_params).get("host") or hosts or os.environ.get("PGHOST", ""))
         if has_several_hosts and "PGTARGETSESSIONATTRS" not in os.environ:
             defaults["target_session_attrs"] = "read-write"  # otherwise libpq accepts a standby
-        rest += [(name, value) for name, value in defaults.items() if name not in given]
-        conninfo = f"postgresql://{authority}/{quote(database, safe='')}?{urlencode(rest, quote_via=quote)}"
-        shown = "&".join(pair for pair in parts.query.split("&") if pair.partition("=")[0].lower() in _SHOWN)
-        where = f"postgresql://{user}{'@' if user else ''}{hosts}{parts.path}{'?' if shown else ''}{shown}"
-        place = f"{hosts.lower() or dict(rest).get('host', 'local')}/{database} {schema}"
-        return cls(conninfo, where, place, schema, notify, pooled, detect_pooler="pooled" not in own)
+        libpq_params += [(name, value) for name, value in defaults.items() if name not in explicit_names]
+        conninfo = f"postgresql://{authority}/{quote(database, safe='')}?{urlencode(libpq_params, quote_via=quote)}"
+        display_query = "&".join(
+            pair for pair in parts.query.split("&") if pair.partition("=")[0].lower() in _DISPLAYED_PARAMETERS
+        )
+        display_url = (
+            f"postgresql://{user}{'@' if user else ''}{hosts}{parts.path}{'?' if display_query else ''}{display_query}"
+        )
+        identity = f"{hosts.lower() or dict(libpq_params).get('host', 'local')}/{database} {schema}"
+        return cls(
+            conninfo, display_url, identity, schema, notify, pooled, detect_pooler="pooled" not in redrive_params
+        )
 
     def __str__(self) -> str:
         return self.where
 
 
-def _switch(given: dict[str, str], name: str, default: bool) -> bool:
-    value = given.get(name)
+def _parse_switch(params: dict[str, str], name: str, default: bool) -> bool:
+    value = params.get(name)
     if value is None:
         return default
-    if value.lower() not in _SWITCH:
+    if value.lower() not in _BOOLEAN_WORDS:
         raise ConfigError(f"{name} in the ledger URL must be on or off", param="ledger")
-    return _SWITCH[value.lower()]
+    return _BOOLEAN_WORDS[value.lower()]
 
 
-def _invalid_url(why: str) -> ConfigError:
+def _invalid_url(reason: str) -> ConfigError:
     return ConfigError(
-        f"invalid ledger URL: {why}",
+        f"invalid ledger URL: {reason}",
         param="ledger",
         hint="use postgresql://user@host:5432/database; add ?schema=... to override the default schema, redrive",
     )
@@ -225,25 +231,32 @@ class _OptionsNotApplied(Exception):
 
 
 def _connect(url: PostgresUrl, *, bare: bool) -> psycopg.Connection[Any]:
-    module = driver()
-    more = {}
-    ours = not url.pooled and not bare
-    if ours:
-        given = module.conninfo.conninfo_to_dict(url.conninfo).get("options") or ""
-        more["options"] = f"{given} {_OPTIONS}".strip()
+    psycopg_module = driver()
+    extra_args = {}
+    sets_options = not url.pooled and not bare
+    if sets_options:
+        url_options = psycopg_module.conninfo.conninfo_to_dict(url.conninfo).get("options") or ""
+        extra_args["options"] = f"{url_options} {_OPTIONS}".strip()
     with translated(url.where):
         try:
-            conn: psycopg.Connection[Any] = module.connect(
-                url.conninfo, autocommit=True, prepare_threshold=None, cursor_factory=module.RawCursor, **more
+            conn: psycopg.Connection[Any] = psycopg_module.connect(
+                url.conninfo,
+                autocommit=True,
+                prepare_threshold=None,
+                cursor_factory=psycopg_module.RawCursor,
+                **extra_args,
             )
-        except module.OperationalError as exc:
-            if ours and any(refusal in str(exc) for refusal in _REFUSALS):
+        except psycopg_module.OperationalError as exc:
+            if sets_options and any(refusal in str(exc) for refusal in _REFUSALS):
                 raise _OptionsNotApplied from None
             raise
         try:
             if url.pooled:
-                conn.isolation_level = module.IsolationLevel.READ_COMMITTED
-            if ours and conn.execute(text_of("session_settings", url.schema).dollar).fetchone() != _EXPECTED_SETTINGS:
+                conn.isolation_level = psycopg_module.IsolationLevel.READ_COMMITTED
+            if (
+                sets_options
+                and conn.execute(text_of("session_settings", url.schema).dollar).fetchone() != _EXPECTED_SETTINGS
+            ):
                 raise _OptionsNotApplied
         except BaseException:
             conn.close()
@@ -253,7 +266,7 @@ def _connect(url: PostgresUrl, *, bare: bool) -> psycopg.Connection[Any]:
 
 def track(conn: psycopg.Connection[Any]) -> psycopg.Connection[Any]:
     """Register a connection for :func:`leave_to_parent`, and return it."""
-    _open.add(conn)
+    _open_connections.add(conn)
     return conn
 
 
@@ -262,7 +275,7 @@ def leave_to_parent() -> None:
 
     If the child kept the sockets open, the server would not notice when the parent exits.
     """
-    for conn in list(_open):
+    for conn in list(_open_connections):
         if conn.closed:
             continue
         fork.detach(conn)
@@ -270,7 +283,7 @@ def leave_to_parent() -> None:
             conn.close()
         else:
             fork.leave(conn)  # another thread was using it at the fork
-    _open.clear()
+    _open_connections.clear()
 
 
 @contextmanager
@@ -287,18 +300,20 @@ def translated(where: str) -> Iterator[None]:
 
 def state_of(exc: BaseException) -> str | None:
     """Return an error's SQLSTATE, '' for a lost connection, or None. Unwrap SQLAlchemy and Django errors."""
-    seen: BaseException | None = exc
-    gone = False
+    error: BaseException | None = exc
+    is_connection_error = False
     for _ in range(5):
-        if seen is None:
+        if error is None:
             break
-        state = getattr(seen, "sqlstate", None) or getattr(seen, "pgcode", None)
+        state = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
         if isinstance(state, str):
             return state
         # Keep looking: a wrapper with one of these names may wrap an error that has a SQLSTATE.
-        gone = gone or any(kind.__name__ in _GONE for kind in type(seen).__mro__)
-        seen = getattr(seen, "orig", None) or seen.__cause__
-    return "" if gone else None
+        is_connection_error = is_connection_error or any(
+            kind.__name__ in _CONNECTION_ERROR_NAMES for kind in type(error).__mro__
+        )
+        error = getattr(error, "orig", None) or error.__cause__
+    return "" if is_connection_error else None
 
 
 def lost(exc: BaseException) -> bool:
@@ -379,15 +394,15 @@ def translate(exc: BaseException, where: str) -> RedriveError | None:
         )
     if state == "":
         # libpq does not expose the SQLSTATE of a rejected connection.
-        connecting = getattr(exc, "pgconn", None) is not None or "resolve host" in _message(exc)
-        said = _connect_error_state(_message(exc)) if connecting else None
-        if said is None:
-            advice = "check host, port, user and database" if connecting else "it is safe to retry"
+        is_connecting = getattr(exc, "pgconn", None) is not None or "resolve host" in _message(exc)
+        inferred_state = _connect_error_state(_message(exc)) if is_connecting else None
+        if inferred_state is None:
+            advice = "check host, port, user and database" if is_connecting else "it is safe to retry"
             return LedgerUnavailable(f"ledger {where} cannot be reached: {_message(exc)}", hint=advice)
-        state = said
-    for prefix, kind, text, hint in _BY_STATE:
+        state = inferred_state
+    for prefix, error_class, text, hint in _BY_STATE:
         if state.startswith(prefix):
-            return kind(f"ledger {where} {text}: {_message(exc)}", hint=hint)
+            return error_class(f"ledger {where} {text}: {_message(exc)}", hint=hint)
     if state == "23505" and _NUMBERED_KEY.search(_message(exc)):
         return LedgerCorrupt(
             f"ledger {where} has a sequence that is behind its table, as after a move by logical replication: "
@@ -404,7 +419,7 @@ def _connect_error_state(message: str) -> str | None:
 
     Return None for unrecognized messages, including those not in English.
     """
-    return next((state for words, state in _CONNECT_ERRORS if words.search(message)), None)
+    return next((state for pattern, state in _CONNECT_ERRORS if pattern.search(message)), None)
 
 
 def refusal(exc: BaseException, where: str) -> LedgerCorrupt | None:

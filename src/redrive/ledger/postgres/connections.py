@@ -40,11 +40,11 @@ PLAN_LOOK_USES: Final = 100
 class QueryPlans:
     """The expiry state of one session's cached query plans."""
 
-    __slots__ = ("_looked", "_made", "_mode", "_schema", "_uses")
+    __slots__ = ("_checked_at", "_discarded_at", "_mode", "_schema", "_uses")
 
     def __init__(self, schema: str) -> None:
         self._schema = schema
-        self._looked, self._made = float("-inf"), time.monotonic()
+        self._checked_at, self._discarded_at = float("-inf"), time.monotonic()
         self._mode = ""
         self._uses = 0
 
@@ -52,14 +52,14 @@ class QueryPlans:
         """Update the plan cache mode, and discard cached plans if they are old or the mode has changed."""
         now = time.monotonic()
         self._uses += 1
-        if now - self._looked < (PLAN_LOOK_S if self._uses > PLAN_LOOK_USES else PLANS_S):
+        if now - self._checked_at < (PLAN_LOOK_S if self._uses > PLAN_LOOK_USES else PLANS_S):
             return
-        self._looked, self._uses = now, 0
+        self._checked_at, self._uses = now, 0
         row = conn.execute(text_of("plan_mode", self._schema).dollar).fetchone()
         mode = "" if row is None else str(row[0])
-        if mode != self._mode or now - self._made > PLANS_S:
+        if mode != self._mode or now - self._discarded_at > PLANS_S:
             conn.execute(text_of("discard_plans", self._schema).dollar)
-            self._made, self._mode = now, mode
+            self._discarded_at, self._mode = now, mode
 
 
 class PostgresSession(NamedTuple):
@@ -97,7 +97,7 @@ class Connections:
 
     def __init__(self, url: PostgresUrl, keep: int) -> None:
         self._url = url
-        self._keep = keep
+        self._max_idle = keep
         self._idle: list[tuple[PostgresSession, float]] = []
         """Idle connections, each with the time of its last use. The most recent is last."""
         self._in_use = 0
@@ -123,7 +123,7 @@ class Connections:
                 plans.refresh(conn)
             yield conn
         except BaseException as exc:
-            if lost(exc) or conn.broken or not isinstance(exc, Exception) or not _clean(conn):
+            if lost(exc) or conn.broken or not isinstance(exc, Exception) or not _reset_connection(conn):
                 conn.close()
             error = translate(exc, self._url.where) or refusal(exc, self._url.where)
             if error is None:
@@ -174,14 +174,14 @@ class Connections:
 
     def _wait_for_turn(self, within_s: float) -> _Loan | None:
         """Wait for one of the open connections. Return None at once if there are none."""
-        end = time.monotonic() + within_s
-        while not (loan := self._pop_idle(0.0)) and (left := end - time.monotonic()) > 0:
+        deadline = time.monotonic() + within_s
+        while not (loan := self._pop_idle(0.0)) and (remaining_s := deadline - time.monotonic()) > 0:
             if (lender := self.lender) is not None and lender.connected:
-                if session := lender.lend(min(left, SHARE_S)):
+                if session := lender.lend(min(remaining_s, SHARE_S)):
                     return session, lender
             elif not self._in_use:
                 return self._pop_idle(0.0)
-            elif loan := self._pop_idle(min(left, SHARE_S)):
+            elif loan := self._pop_idle(min(remaining_s, SHARE_S)):
                 break
         return loan
 
@@ -199,7 +199,7 @@ class Connections:
             if not session.conn.closed:
                 self._idle.append((session, now))
                 self._changed.notify()
-            self._trim(0 if self._closed else self._keep if now < self._busy_until else 1, now - BUSY_S)
+            self._trim(0 if self._closed else self._max_idle if now < self._busy_until else 1, now - BUSY_S)
 
     def _trim(self, keep: int, used_by: float) -> None:
         """Close idle connections beyond the newest ``keep``, and those last used by the time ``used_by``."""
@@ -210,7 +210,7 @@ class Connections:
     def expire_connections(self, idle_s: float) -> None:
         """Close the connections that have been unused for ``idle_s`` seconds."""
         with self._changed:
-            self._trim(self._keep, time.monotonic() - idle_s)
+            self._trim(self._max_idle, time.monotonic() - idle_s)
 
     def close(self) -> None:
         """Close idle connections now, and borrowed connections when they are returned."""
@@ -218,7 +218,7 @@ class Connections:
         self.expire_connections(0.0)
 
 
-def _clean(conn: psycopg.Connection[Any]) -> bool:
+def _reset_connection(conn: psycopg.Connection[Any]) -> bool:
     """Roll back any open transaction and return whether the connection is reusable."""
     try:
         if conn.info.transaction_status.name != "IDLE":
@@ -237,22 +237,22 @@ class DedicatedThread:
         self._threads = DaemonExecutor(1, f"redrive-{name}")
         self._closed = False
 
-    def _do(self, work: Callable[[psycopg.Connection[Any], bool], T]) -> T:
+    def _run_with_retry(self, work: Callable[[psycopg.Connection[Any], bool], T]) -> T:
         """Run ``work``, retrying once on a new connection in case the idle one was closed remotely."""
-        seen: list[BaseException] = []
+        errors: list[BaseException] = []
         try:
             with self._connections.use() as conn:
                 try:
                     return work(conn, False)
                 except Exception as exc:
-                    seen.append(exc)
+                    errors.append(exc)
                     raise
         except LedgerError as exc:
-            if not lost(seen[0] if seen else exc.__cause__ or exc):
+            if not lost(errors[0] if errors else exc.__cause__ or exc):
                 raise
         # If work() was never called, nothing can have been committed.
         with self._connections.use(fresh=True) as conn:
-            return work(conn, bool(seen))
+            return work(conn, bool(errors))
 
     async def run(self, work: Callable[[psycopg.Connection[Any], bool], T]) -> T:
         """Run ``work(connection, again)`` in the dedicated thread.
@@ -263,17 +263,17 @@ class DedicatedThread:
 
     def start(self, work: Callable[[psycopg.Connection[Any], bool], T]) -> asyncio.Future[T]:
         """Schedule ``work`` as :meth:`run` does, and return its future."""
-        with self._refusing():
-            return self._threads.start(partial(self._do, work))
+        with self._scheduling_errors():
+            return self._threads.start(partial(self._run_with_retry, work))
 
     def call(self, work: Callable[[psycopg.Connection[Any], bool], T]) -> T:
         """Schedule ``work`` as :meth:`run` does, and block until it finishes."""
-        with self._refusing():
-            future = self._threads.submit(self._do, work)
+        with self._scheduling_errors():
+            future = self._threads.submit(self._run_with_retry, work)
         return fork.result_of(future)
 
     @contextlib.contextmanager
-    def _refusing(self) -> Iterator[None]:
+    def _scheduling_errors(self) -> Iterator[None]:
         """Translate a failure to schedule work into a ledger error."""
         try:
             yield

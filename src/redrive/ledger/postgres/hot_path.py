@@ -15,7 +15,7 @@ from redrive.errors import LedgerUnavailable
 from redrive.ledger.lifecycle import failure_batches
 from redrive.ledger.lifecycle.cancelled_claims import AbandonedClaims
 from redrive.ledger.lifecycle.failure_batches import Failure, FailureBatchKey
-from redrive.ledger.postgres import close as closing
+from redrive.ledger.postgres import close as bulk_close
 from redrive.ledger.postgres.connect import state_of, was_refused
 from redrive.ledger.postgres.connections import DedicatedThread
 from redrive.ledger.postgres.round_robin import PostgresRotation, read
@@ -50,26 +50,26 @@ class HotPath:
         self._statement = transactions.statement
         self._claims = DedicatedThread(url, "claim", transactions.connections)
         self._closes = DedicatedThread(url, "close", transactions.connections)
-        self._beats = DedicatedThread(url, "beat")
+        self._heartbeats = DedicatedThread(url, "beat")
         """Keeps a connection while leases are held, so that heartbeats do not compete for one."""
-        self._pooled_beats = DedicatedThread(url, "beat", transactions.connections)
-        """Used without leases, or if the server has no connection for ``_beats``."""
-        self._seen: dict[str | int, int] = {}
+        self._pooled_heartbeats = DedicatedThread(url, "beat", transactions.connections)
+        """Used without leases, or if the server has no connection for ``_heartbeats``."""
+        self._last_started_at: dict[str | int, int] = {}
         """The latest ``started_at`` that each of this process's workers was given, by name if it has one."""
-        self._unsure: set[int] = set()
+        self._unconfirmed_claims: set[int] = set()
         """Workers whose last claim got no response but may have committed."""
-        self._claimers: dict[int, int] = {}
+        self._claim_pids: dict[int, int] = {}
         """The backend PID that ran each worker's last claim."""
         self._turns: dict[int, PostgresRotation] = {}
         self._leftovers = AbandonedClaims()
 
     def expire_connections(self, idle_s: float) -> None:
         """Close the connections that have been unused for ``idle_s`` seconds."""
-        self._beats.expire_connections(idle_s)
+        self._heartbeats.expire_connections(idle_s)
 
     def close(self) -> None:
         """Finish queued work and close the connections."""
-        for thread in (self._claims, self._closes, self._beats, self._pooled_beats):
+        for thread in (self._claims, self._closes, self._heartbeats, self._pooled_heartbeats):
             thread.close()
 
     async def claim(
@@ -87,41 +87,50 @@ class HotPath:
             return ClaimResult([], [])
         turns = self._turns.get(worker) or self._turns.setdefault(worker, PostgresRotation())
         order = turns.rota.order(routes, wants)
-        numbers = [identity.route_of(*route) for route in order]
-        query, left_out = ("reserve_without", (json.dumps(without),)) if without else ("reserve", ())
+        route_ids = [identity.route_of(*route) for route in order]
+        query, exclusion_params = ("reserve_without", (json.dumps(without),)) if without else ("reserve", ())
         name = workers.name_of(worker)
 
-        def claim(conn: psycopg.Connection[Any], again: bool) -> ClaimResult:
-            unsure = again or worker in self._unsure
-            since = self._seen.get(name or worker, 0)
-            if unsure:
+        def claim(conn: psycopg.Connection[Any], is_retry: bool) -> ClaimResult:
+            may_have_committed = is_retry or worker in self._unconfirmed_claims
+            since = self._last_started_at.get(name or worker, 0)
+            if may_have_committed:
                 self._await_lost_claim(conn, worker)
-            self._unsure.add(worker)
-            self._claimers[worker] = conn.pgconn.backend_pid
-            params = (worker, array(numbers), *wants, lease_us, since, unsure, solo, *turns.params(numbers, sum(wants)))
-            rows = self._statement(conn, "reserve", lambda tx: tx.rows(sql(query), (*params, name, *left_out)))
-            self._unsure.discard(worker)
+            self._unconfirmed_claims.add(worker)
+            self._claim_pids[worker] = conn.pgconn.backend_pid
+            params = (
+                worker,
+                array(route_ids),
+                *wants,
+                lease_us,
+                since,
+                may_have_committed,
+                solo,
+                *turns.params(route_ids, sum(wants)),
+            )
+            rows = self._statement(conn, "reserve", lambda tx: tx.rows(sql(query), (*params, name, *exclusion_params)))
+            self._unconfirmed_claims.discard(worker)
             if not rows:
                 raise Unregistered
             # Leases recovered after a lost response have no trailing info row.
             info = read(rows.pop()[-1]) if rows[-1][0] is None else None
             if rows:
                 # The last row may not be the newest: a lease subject to a limit starts once that limit is locked.
-                self._seen[name or worker] = newest = max(since, *map(_STARTED_AT, rows))
+                self._last_started_at[name or worker] = newest = max(since, *map(_STARTED_AT, rows))
                 self._observe(newest)
             leases = leases_of(map(_LEASE_COLUMNS, rows))
             granted(leases)
             turns.rota.served(order, wants, leases)
-            dwells = [row[11] - row[23] for row in rows]
+            wait_times = [row[11] - row[23] for row in rows]
             if info is None:
-                return ClaimResult(leases, dwells, more=True)
+                return ClaimResult(leases, wait_times, more=True)
             turns.learn(info)
-            more, look_at = turns.settle(info, len(leases))
+            has_more, next_poll_at = turns.settle(info, len(leases))
             return ClaimResult(
                 leases,
-                dwells,
-                look_at,
-                more=more,
+                wait_times,
+                next_poll_at,
+                more=has_more,
                 probes=frozenset(info["probes"]),
                 solo=info["solo"],
                 closed=info["closed"],
@@ -139,48 +148,48 @@ class HotPath:
 
         Behind a pooler the backend is unknown. Leases that it commits later expire and count as attempts.
         """
-        pid = self._claimers.get(worker)
-        end = time.monotonic() + LOST_CLAIM_S
-        while pid is not None and not self._url.pooled and time.monotonic() < end:
+        pid = self._claim_pids.get(worker)
+        deadline = time.monotonic() + LOST_CLAIM_S
+        while pid is not None and not self._url.pooled and time.monotonic() < deadline:
             if not PsycopgTx(conn, self._url.schema).rows(sql("claim_running"), (pid,))[0][0]:
                 return
             time.sleep(0.02)
 
     async def close_attempts(self, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
-        def work(conn: psycopg.Connection[Any], again: bool) -> list[CompletionStatus]:
-            done: set[LeaseKey] = set()
-            for group, members in closing.successes(closings).items():
-                done |= self._close_group(conn, worker, group, members)
-            if len(done) < len(closings):
+        def work(conn: psycopg.Connection[Any], is_retry: bool) -> list[CompletionStatus]:
+            closed_keys: set[LeaseKey] = set()
+            for group, members in bulk_close.successes(closings).items():
+                closed_keys |= self._close_group(conn, worker, group, members)
+            if len(closed_keys) < len(closings):
                 for verdict, failures in failure_batches.batches(closings).items():
-                    done |= self._close_failures(conn, worker, verdict, failures)
-            if len(done) == len(closings):
+                    closed_keys |= self._close_failures(conn, worker, verdict, failures)
+            if len(closed_keys) == len(closings):
                 return [CompletionStatus.APPLIED] * len(closings)
             results = []
             for key in map(lease_key, closings):
                 # A second outcome for the same lease uses the slow path.
-                results.append(CompletionStatus.APPLIED if key in done else CompletionStatus.LATER)
-                done.discard(key)
-            for number in range(LOOKS):
-                left = [index for index, closed in enumerate(results) if closed is CompletionStatus.LATER]
-                if not left:
+                results.append(CompletionStatus.APPLIED if key in closed_keys else CompletionStatus.LATER)
+                closed_keys.discard(key)
+            for round_number in range(LOOKS):
+                pending_indexes = [index for index, closed in enumerate(results) if closed is CompletionStatus.LATER]
+                if not pending_indexes:
                     break
-                if number:  # another transaction has locked them, usually briefly
+                if round_number:  # another transaction has locked them, usually briefly
                     time.sleep(LOOK_AGAIN_S)
-                rest = self._close_rest(conn, worker, [closings[index] for index in left])
-                for index, closed in zip(left, rest, strict=True):
+                retry_results = self._close_individually(conn, worker, [closings[index] for index in pending_indexes])
+                for index, closed in zip(pending_indexes, retry_results, strict=True):
                     results[index] = closed
             return results
 
         return await self._closes.run(work)
 
     def _close_group(
-        self, conn: psycopg.Connection[Any], worker: int, group: closing.Group, members: Sequence[AttemptCompletion]
+        self, conn: psycopg.Connection[Any], worker: int, group: bulk_close.Group, members: Sequence[AttemptCompletion]
     ) -> set[LeaseKey]:
         has_results = any(map(_RESULT, members))  # they need a second statement in the same transaction
         try:
             return self._statement(
-                conn, "close", lambda tx: closing.close_group(tx, worker, group, members), framed=has_results
+                conn, "close", lambda tx: bulk_close.close_group(tx, worker, group, members), framed=has_results
             )
         except Exception as exc:
             if state_of(exc) != LOCK_NOT_AVAILABLE:
@@ -191,21 +200,23 @@ class HotPath:
         self, conn: psycopg.Connection[Any], worker: int, verdict: FailureBatchKey, failures: Sequence[Failure]
     ) -> set[LeaseKey]:
         try:
-            done, now = self._statement(conn, "close", lambda tx: closing.close_failures(tx, worker, verdict, failures))
+            closed, now = self._statement(
+                conn, "close", lambda tx: bulk_close.close_failures(tx, worker, verdict, failures)
+            )
         except Exception as exc:
             if state_of(exc) != LOCK_NOT_AVAILABLE:
                 raise
             return set()
         if verdict.cause:
-            failure_batches.report_dead_letters(done, verdict.cause, now)
-        return set(map(lease_key, done))
+            failure_batches.report_dead_letters(closed, verdict.cause, now)
+        return set(map(lease_key, closed))
 
-    def _close_rest(
-        self, conn: psycopg.Connection[Any], worker: int, rest: Sequence[AttemptCompletion]
+    def _close_individually(
+        self, conn: psycopg.Connection[Any], worker: int, closings: Sequence[AttemptCompletion]
     ) -> list[CompletionStatus]:
         def work(tx: PostgresTx) -> list[CompletionStatus]:
             now: int = tx.rows(sql("clock_read"))[0][0]
-            return closing.close_rest(tx, now, worker, rest)
+            return bulk_close.close_rest(tx, now, worker, closings)
 
         if self._url.pooled:
             return self._statement(conn, "close", work, framed=True)
@@ -216,25 +227,25 @@ class HotPath:
         return (await to_daemon_thread(self.extend_sync, worker, leases, lease_us)).lost
 
     def extend_sync(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> RenewalResult:
-        work = self._extending(worker, leases, lease_us)
+        work = self._extend_operation(worker, leases, lease_us)
         if not leases:
-            self._beats.expire_connections(0.0)
-            return self._pooled_beats.call(work)
+            self._heartbeats.expire_connections(0.0)
+            return self._pooled_heartbeats.call(work)
         try:
-            return self._beats.call(work)
+            return self._heartbeats.call(work)
         except LedgerUnavailable as exc:
             if not was_refused(exc):
                 raise
-        return self._pooled_beats.call(work)
+        return self._pooled_heartbeats.call(work)
 
-    def _extending(
+    def _extend_operation(
         self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int
     ) -> Callable[[psycopg.Connection[Any], bool], RenewalResult]:
         columns = [array(column) for column in zip(*sorted(leases), strict=True)]
         seqs, fences, starts = columns + ["{}"] * (3 - len(columns))
         params = (worker, seqs, fences, starts, lease_us, workers.name_of(worker))
 
-        def work(conn: psycopg.Connection[Any], again: bool) -> RenewalResult:
+        def work(conn: psycopg.Connection[Any], is_retry: bool) -> RenewalResult:
             rows = self._statement(conn, "extend", lambda tx: tx.rows(sql("extend_leases"), params))
             if not rows:
                 raise Unregistered

@@ -53,7 +53,7 @@ def step() -> SchemaMigration:
 
 def found(recorded: Iterable[Sequence[Any]]) -> InstalledFunctions | None:
     """Find the functions' entry among ``(version, name, digest)`` migration rows. Return None for 0.3.0 and earlier."""
-    return next((InstalledFunctions(name, known) for version, name, known in recorded if version == ROW), None)
+    return next((InstalledFunctions(name, checksum) for version, name, checksum in recorded if version == ROW), None)
 
 
 def ours(there: InstalledFunctions | None) -> bool:

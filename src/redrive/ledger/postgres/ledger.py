@@ -26,8 +26,8 @@ from redrive.domain.ports import (
 from redrive.domain.worker_report import WorkerReport
 from redrive.errors import EnvironmentMismatch, InvalidInput, LedgerError
 from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest, WriteRequest
-from redrive.ledger.lifecycle import reap as reaping
-from redrive.ledger.lifecycle import worker_report as reporting
+from redrive.ledger.lifecycle import reap as reaper
+from redrive.ledger.lifecycle import worker_report
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.postgres import accept
 from redrive.ledger.postgres.batch_writer import RequestWriter
@@ -49,7 +49,7 @@ from redrive.process.threads import DaemonExecutor
 
 T = TypeVar("T")
 R = TypeVar("R")
-_HINTS: Final = frozenset({"enqueue", "operator"})
+_WAKEUP_POINTS: Final = frozenset({"enqueue", "operator"})
 
 
 class PostgresLedger:
@@ -65,25 +65,25 @@ class PostgresLedger:
         self._closed = False
         self._transactions = Transactions(self.url, clock)
         self._callers = CallerTransactions(self.url, clock)
-        self._stamped = self._identify()
-        self._begin()
+        self._ledger_identity = self._identify()
+        self._create_components()
         fork.in_child(self, PostgresLedger._begin_anew)
 
-    def _begin(self) -> None:
+    def _create_components(self) -> None:
         """Create the components that own threads and connections, which start on demand."""
         self._threads = DaemonExecutor(KEPT, "redrive-ledger")
         self._notifier = Notifier(self._transactions)
-        self._looks = PollState(self._transactions, self._notifier)
+        self._poller = PollState(self._transactions, self._notifier)
         self._hot_path = HotPath(self._transactions)
-        self._orders = RequestWriter(self._transactions, self._notifier, self._stamped)
-        self._coalescer = Coalescer(self._orders, self._notifier.tell_others if self.url.notify else None)
+        self._order_writer = RequestWriter(self._transactions, self._notifier, self._ledger_identity)
+        self._coalescer = Coalescer(self._order_writer, self._notifier.tell_others if self.url.notify else None)
 
     def _begin_anew(self) -> None:
         """Discard the parent's threads and connections in a forked child."""
         leave_to_parent()
         if not self._closed:
             self._transactions.begin_anew()
-            self._begin()
+            self._create_components()
 
     def _identify(self) -> str:
         """Return an identifier that distinguishes this ledger from others in the same environment.
@@ -92,16 +92,16 @@ class PostgresLedger:
         """
         with translated(self.where), closing(connect(self.url)) as conn:
             check(conn, self.url)
-            known, now, made = PsycopgTx(conn, self.url.schema).rows(sql("caller_begin"))[0]
+            environment, now, created_at = PsycopgTx(conn, self.url.schema).rows(sql("caller_begin"))[0]
         self._transactions.observe(now)
-        if known != self.environment:
+        if environment != self.environment:
             raise EnvironmentMismatch(
-                f"ledger {self.url} belongs to environment {known!r}, but this process is configured for "
+                f"ledger {self.url} belongs to environment {environment!r}, but this process is configured for "
                 f"{self.environment!r}",
                 param="environment",
                 hint="nothing was read or changed; check the ledger URL and the environment setting",
             )
-        return f"{known}@{made}"
+        return f"{environment}@{created_at}"
 
     @property
     def where(self) -> str:
@@ -127,20 +127,20 @@ class PostgresLedger:
 
     def take(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         if isinstance(order, MergingEnqueueRequest):
-            return cast("R", self._take_alone(order, rejected))
+            return cast("R", self._write_ungrouped(order, rejected))
         return self._coalescer.take(order, rejected)
 
     async def take_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
         if isinstance(order, MergingEnqueueRequest):
             # Waiting for another producer's key must not occupy the threads that a worker in this process needs.
-            return cast("R", await asyncio.shield(asyncio.to_thread(self._take_alone, order, rejected)))
+            return cast("R", await asyncio.shield(asyncio.to_thread(self._write_ungrouped, order, rejected)))
         return await self._coalescer.take_async(order, rejected)
 
     def take_parts(self, parts: Callable[[], Iterable[EnqueueRequest]]) -> dict[int, EnqueueResult] | None:
         def operation(tx: Tx, now: int) -> dict[int, EnqueueResult]:
             assert isinstance(tx, PsycopgTx)
             self._notifier.notifies_on(tx.conn)
-            return accept_parts(tx, self._stamped, parts(), accept.NOTIFY if self.url.notify else 0)
+            return accept_parts(tx, self._ledger_identity, parts(), accept.NOTIFY if self.url.notify else 0)
 
         if self.url.pooled:
             return None
@@ -151,39 +151,39 @@ class PostgresLedger:
         self._notifier.tell_own()
         return duplicates
 
-    def _take_alone(self, order: MergingEnqueueRequest, rejected: Mapping[str, int]) -> list[EnqueueResult]:
+    def _write_ungrouped(self, order: MergingEnqueueRequest, rejected: Mapping[str, int]) -> list[EnqueueResult]:
         """Write a request that needs several statements, and therefore cannot join a group commit."""
-        self._orders.store_policies(accept.policies_of(order))
+        self._order_writer.store_policies(accept.policies_of(order))
 
         def operation(tx: Tx, now: int) -> list[EnqueueResult]:
-            result = accept.take_in(tx, self._stamped, order)
+            result = accept.take_in(tx, self._ledger_identity, order)
             tx.many(sql("rejection_count"), sorted(rejected.items()))
             return result
 
         return self.transact_sync(operation, "enqueue")
 
     def take_in(self, connection: Any, order: WriteRequest[R]) -> R:
-        self._orders.store_policies(accept.policies_of(order))
-        return self._callers.run(connection, self._accepting(order))
+        self._order_writer.store_policies(accept.policies_of(order))
+        return self._callers.run(connection, self._accept_operation(order))
 
     async def take_in_async(self, connection: Any, order: WriteRequest[R]) -> R:
         policies = accept.policies_of(order)
-        if not self._orders.stored(policies):
-            await asyncio.to_thread(self._orders.store_policies, policies)
-        return await self._callers.run_async(connection, self._accepting(order))
+        if not self._order_writer.stored(policies):
+            await asyncio.to_thread(self._order_writer.store_policies, policies)
+        return await self._callers.run_async(connection, self._accept_operation(order))
 
-    def _accepting(self, order: WriteRequest[R]) -> Callable[[PostgresTx], R]:
+    def _accept_operation(self, order: WriteRequest[R]) -> Callable[[PostgresTx], R]:
         def work(tx: PostgresTx) -> R:
             mode = accept.NOTIFY if self._coalescer.may_notify() else 0
-            return accept.take_in(tx, self._stamped, order, mode)
+            return accept.take_in(tx, self._ledger_identity, order, mode)
 
         return work
 
     def take_own(self, tx: Tx, now: int, order: WriteRequest[R]) -> R:
-        return accept.take_all(tx, self._stamped, [order], 0, accept.policies_of(order))[0]
+        return accept.take_all(tx, self._ledger_identity, [order], 0, accept.policies_of(order))[0]
 
     def accept_own(self, tx: Tx, now: int, items: Sequence[NewDelivery]) -> list[EnqueueResult]:
-        return accept.accept_each(tx, self._stamped, items, ENGINES_PATH, ENGINES_PATH)
+        return accept.accept_each(tx, self._ledger_identity, items, ENGINES_PATH, ENGINES_PATH)
 
     # Transactions.
 
@@ -192,17 +192,17 @@ class PostgresLedger:
 
     def transact_sync(self, operation: Operation[T], point: str = "operator") -> T:
         result = self._transactions.write(operation, point)
-        if point in _HINTS:
+        if point in _WAKEUP_POINTS:
             self._notifier.tell_own()
             if self.url.notify:
                 self._notifier.tell_others()
         return result
 
     def run_in(self, connection: Any, operation: Operation[T]) -> T:
-        return self._callers.run(connection, lambda tx: operation(tx, begun(tx, self._stamped)))
+        return self._callers.run(connection, lambda tx: operation(tx, begun(tx, self._ledger_identity)))
 
     async def run_in_async(self, connection: Any, operation: Operation[T]) -> T:
-        return await self._callers.run_async(connection, lambda tx: operation(tx, begun(tx, self._stamped)))
+        return await self._callers.run_async(connection, lambda tx: operation(tx, begun(tx, self._ledger_identity)))
 
     def read_sync(self, query: Callable[[Any], T]) -> T:
         return self._transactions.read(query)
@@ -233,7 +233,7 @@ class PostgresLedger:
         slots: int = 0,
         app_version: str | None = None,
     ) -> int:
-        handled = tuple(routes)  # the transaction may be retried
+        route_list = tuple(routes)  # the transaction may be retried
 
         def operation(tx: Tx, now: int) -> int:
             for grant in sorted(grants):
@@ -243,7 +243,7 @@ class PostgresLedger:
                     sql("handler_set"),
                     (grant.handler, grant.envelope_version, policy.version, policy.max_attempts, policy.max_age, now),
                 )
-            return workers.register(tx, now, name, handled, grants, slots, app_version)
+            return workers.register(tx, now, name, route_list, grants, slots, app_version)
 
         return await self.transact(operation, "worker")
 
@@ -264,7 +264,7 @@ class PostgresLedger:
         return await self._hot_path.claim(worker, routes, wants, lease_us, solo=solo, without=without, granted=granted)
 
     async def report(self, worker: int, report: WorkerReport, rules: BreakerRules) -> frozenset[str]:
-        return await self.transact(lambda tx, now: reporting.report(tx, now, worker, report, rules), "report")
+        return await self.transact(lambda tx, now: worker_report.report(tx, now, worker, report, rules), "report")
 
     async def leftover(self, worker: int) -> list[Lease]:
         return await self._hot_path.leftover(worker)
@@ -285,32 +285,34 @@ class PostgresLedger:
         routes: Iterable[tuple[str, int]],
         lost_by: Callable[[int], int] = at_once,
     ) -> ReapResult:
-        own = frozenset(routes)
+        own_routes = frozenset(routes)
 
         def operation(tx: Tx, now: int) -> ReapResult:
-            known = set(own)
+            known_routes = set(own_routes)
             for (text,) in tx.rows(sql("worker_live"), (now - LIVE_US,)):
-                known.update((handler, version) for handler, version in json.loads(text))
-            return reaping.reap(tx, now, limit, u, frozenset(known), lost_by)
+                known_routes.update((handler, version) for handler, version in json.loads(text))
+            return reaper.reap(tx, now, limit, u, frozenset(known_routes), lost_by)
 
         try:
             return await self.transact(operation, "reap")
         finally:
-            self._looks.forget()
+            self._poller.forget()
 
     async def overdue(self) -> bool:
-        return await self._in_thread(self._looks.overdue)
+        return await self._in_thread(self._poller.overdue)
 
     async def next_due(self, routes: Sequence[tuple[str, int]], after: int = -1) -> int | None:
-        numbers = [identity.route_of(*route) for route in routes]
-        return await self._in_thread(lambda: self._looks.next_due(numbers, after))
+        route_ids = [identity.route_of(*route) for route in routes]
+        return await self._in_thread(lambda: self._poller.next_due(route_ids, after))
 
     async def outstanding(self, routes: Sequence[tuple[str, int]]) -> bool:
-        numbers = [identity.route_of(*route) for route in routes]
-        return await self._peek(lambda tx: any(tx.rows(sql("outstanding"), (number,))[0][0] for number in numbers))
+        route_ids = [identity.route_of(*route) for route in routes]
+        return await self._peek(
+            lambda tx: any(tx.rows(sql("outstanding"), (route_id,))[0][0] for route_id in route_ids)
+        )
 
     def stamp(self) -> int:
-        return self._looks.stamp()
+        return self._poller.stamp()
 
     def estimate(self) -> int:
         return self._transactions.estimate()
@@ -324,8 +326,10 @@ class PostgresLedger:
         return now
 
     async def policy(self, version: int) -> Policy:
-        known = policies.known(version)
-        return known if known is not None else await self.read(lambda tx: policies.policy_of(tx, version))
+        cached_policy = policies.known(version)
+        return (
+            cached_policy if cached_policy is not None else await self.read(lambda tx: policies.policy_of(tx, version))
+        )
 
     def subscribe(self, listener: Callable[[], None]) -> Callable[[], None]:
         return self._notifier.subscribe(listener)

@@ -17,8 +17,8 @@ from redrive.ledger.postgres.statements import text_of
 if TYPE_CHECKING:
     import psycopg
 
-_LOOK_S: Final = 0.5
-_ASK_S: Final = 15.0
+_POLL_S: Final = 0.5
+_PING_S: Final = 15.0
 """Idle seconds after which the connection is pinged."""
 _log = logging.getLogger("redrive.ledger")
 
@@ -31,8 +31,8 @@ class Listener:
 
     def __init__(self, url: PostgresUrl, heard: Callable[[], None], own: Container[int]) -> None:
         self._url = url
-        self._heard = heard
-        self._own = own
+        self._wake_workers = heard
+        self._own_pids = own
         """Backend PIDs of this process's own connections, whose notifications are ignored."""
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run, name="redrive-listen", daemon=True)
@@ -78,12 +78,12 @@ class Listener:
                 with connect(self._url) as conn:
                     if not self._url.notify:  # this connection detected a pooler
                         return
-                    conn.pgconn.notify_handler = self._notified  # called during a borrower's statements
+                    conn.pgconn.notify_handler = self._on_notification  # called during a borrower's statements
                     conn.execute(text_of("listen", self._url.schema).dollar)
                     failures = 0
                     self._session = PostgresSession(conn, QueryPlans(self._url.schema))
                     try:
-                        self._heard()
+                        self._wake_workers()
                         self._listen(conn)
                     finally:
                         with self._in_use:
@@ -104,21 +104,21 @@ class Listener:
         socket = select.poll()
         with self._in_use:
             socket.register(conn.fileno(), select.POLLIN)
-        ping_at = time.monotonic() + _ASK_S
+        ping_at = time.monotonic() + _PING_S
         while not self._stop.is_set():
-            if socket.poll(_LOOK_S * 1000):
-                ping_at = time.monotonic() + _ASK_S
+            if socket.poll(_POLL_S * 1000):
+                ping_at = time.monotonic() + _PING_S
             with self._in_use:
                 conn.pgconn.consume_input()
                 self._dispatch(conn)
                 if time.monotonic() >= ping_at:
-                    ping_at = time.monotonic() + _ASK_S
+                    ping_at = time.monotonic() + _PING_S
                     conn.execute(text_of("ping", self._url.schema).dollar)
 
     def _dispatch(self, conn: psycopg.Connection[Any]) -> None:
         while notification := conn.pgconn.notifies():
-            self._notified(notification)
+            self._on_notification(notification)
 
-    def _notified(self, notification: psycopg.pq.PGnotify) -> None:
-        if notification.be_pid not in self._own:
-            self._heard()
+    def _on_notification(self, notification: psycopg.pq.PGnotify) -> None:
+        if notification.be_pid not in self._own_pids:
+            self._wake_workers()

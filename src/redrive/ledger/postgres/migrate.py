@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from redrive.domain.ports import LIVE_US
 from redrive.errors import LedgerBusy, LedgerError, LedgerReadOnly, LedgerVersion, NotALedger, NotFound
-from redrive.ledger import migrate as rules
+from redrive.ledger import migrate as migration_rules
 from redrive.ledger.migrate import PendingMigrations, RunningWorker, SchemaMigration
 from redrive.ledger.postgres import install
 from redrive.ledger.postgres.blockers import BlockerMonitor
@@ -65,7 +65,7 @@ class _SchemaState(NamedTuple):
 
 def migrations() -> tuple[SchemaMigration, ...]:
     """Return this release's migrations in order."""
-    return rules.load(PACKAGE)
+    return migration_rules.load(PACKAGE)
 
 
 def apply(
@@ -93,13 +93,13 @@ def apply(
             server = check_server(conn, url)
             _lock(conn, url)
             with BlockerMonitor(url, server.pid, LOCK_WAIT_S / 6) as watch:
-                todo = _apply(conn, url, server, environment, now, finish, force, watch)
+                applied = _apply(conn, url, server, environment, now, finish, force, watch)
             conn.execute("COMMIT")
         except BaseException:
             with suppress(Exception):  # the server rolls back if the connection is lost
                 conn.execute("ROLLBACK")
             raise
-    return list(todo)
+    return list(applied)
 
 
 def _apply(
@@ -114,26 +114,26 @@ def _apply(
 ) -> tuple[SchemaMigration, ...]:
     from redrive import __version__
 
-    version, there = 0, None
-    if _is_ledger(state := _state(conn, url), url):
+    version, installed_functions = 0, None
+    if _is_ledger(state := _read_state(conn, url), url):
         check_environment(conn, url, environment)
-        version = _version(conn, url)
+        version = _read_version(conn, url)
         _refuse_newer(conn, url, version)
         recorded = _rows(conn, url, "migration_digests")
-        rules.check_record(migrations(), recorded, url.where)
-        there = install.found(recorded)
-    todo, _ = _lacking(version, there, finish=finish)
-    if not todo:
-        if install.shared(there):
+        migration_rules.check_record(migrations(), recorded, url.where)
+        installed_functions = install.found(recorded)
+    migrations_due, _ = _pending_migrations(version, installed_functions, finish=finish)
+    if not migrations_due:
+        if install.shared(installed_functions):
             # Record this release as the installer, so that an intermediate release does not replace the functions.
             with suppress(Exception), conn.transaction():  # best effort: the user may lack write access
                 _run(conn, url, "migration_functions", __version__, install.digest(), now)
-        return todo
+        return migrations_due
     if version and not force:
-        _refuse_older(conn, url, todo)
+        _refuse_older(conn, url, migrations_due)
     _check_privileges(state, url, server)
     try:
-        for change in _changes(state, version, todo, there, environment, now):
+        for change in _changes(state, version, migrations_due, installed_functions, environment, now):
             if isinstance(change, _BoundStatement):
                 _run(conn, url, change.name, *change.params)
             else:  # Send the whole script as one simple query, because function bodies contain semicolons.
@@ -152,14 +152,14 @@ def _apply(
                 "redrive migrate --sql",
             ) from exc
         raise
-    return todo
+    return migrations_due
 
 
 def _changes(
     state: _SchemaState,
     version: int,
     todo: tuple[SchemaMigration, ...],
-    there: install.InstalledFunctions | None,
+    installed_functions: install.InstalledFunctions | None,
     environment: str,
     now: int | None,
 ) -> Iterator[str | _BoundStatement]:
@@ -170,15 +170,17 @@ def _changes(
         yield _BoundStatement("migration_schema")
     if version == 0:
         yield _BoundStatement("migration_table")
-    base, others = install.functions()
-    if install.ours(there):
-        yield base
-    for step in todo:
-        if step.version != install.ROW:
-            yield step.text
-            yield _BoundStatement("migration_insert", (step.version, step.name, step.digest, step.breaking, now))
-    if install.ours(there):
-        yield others
+    base_script, function_script = install.functions()
+    if install.ours(installed_functions):
+        yield base_script
+    for migration in todo:
+        if migration.version != install.ROW:
+            yield migration.text
+            yield _BoundStatement(
+                "migration_insert", (migration.version, migration.name, migration.digest, migration.breaking, now)
+            )
+    if install.ours(installed_functions):
+        yield function_script
         yield _BoundStatement("migration_functions", (__version__, install.digest(), now))
     if version == 0:
         yield _BoundStatement("ledger_insert", (environment, now))
@@ -195,28 +197,28 @@ def script(
     """Return the SQL that :func:`apply` would run as a psql script, or an empty string if nothing is pending."""
     with translated(url.where):
         server = check_server(conn, url)
-        state = _state(conn, url)
-        version = _version(conn, url) if _is_ledger(state, url) else 0
+        state = _read_state(conn, url)
+        version = _read_version(conn, url) if _is_ledger(state, url) else 0
         if version:
             check_environment(conn, url, environment)
             _refuse_newer(conn, url, version)
-        there = installed(conn, url) if version else None
-        todo, _ = _lacking(version, there, finish=finish)
-        if not todo:
+        installed_functions = installed(conn, url) if version else None
+        migrations_due, _ = _pending_migrations(version, installed_functions, finish=finish)
+        if not migrations_due:
             return ""
         if version and not force:
-            _refuse_older(conn, url, todo)
+            _refuse_older(conn, url, migrations_due)
     parts = [
-        f"-- Schema {url.schema} of database {server.database!r}: from {version} to {todo[-1].version or version}.\n",
+        f"-- Schema {url.schema} of database {server.database!r}: from {version} to {migrations_due[-1].version or version}.\n",
         "-- Run it with: psql -v ON_ERROR_STOP=1 -f FILE\n",
         f"{_BEGIN};\n",
-        _literal(url, "migration_settings", f"{int(TURN_WAIT_S * 1000)}ms"),
-        _literal(url, "migration_lock", url.schema),
-        _literal(url, "migration_settings", f"{int(LOCK_WAIT_S * 1000)}ms"),
+        _literal_statement(url, "migration_settings", f"{int(TURN_WAIT_S * 1000)}ms"),
+        _literal_statement(url, "migration_lock", url.schema),
+        _literal_statement(url, "migration_settings", f"{int(LOCK_WAIT_S * 1000)}ms"),
     ]
-    for change in _changes(state, version, todo, there, environment, None):
+    for change in _changes(state, version, migrations_due, installed_functions, environment, None):
         if isinstance(change, _BoundStatement):
-            parts.append(_literal(url, change.name, *change.params))
+            parts.append(_literal_statement(url, change.name, *change.params))
         else:
             parts.append(f"\n{change.replace('{schema}', url.schema).strip()}\n\n")
     parts.append("COMMIT;\n")
@@ -230,16 +232,16 @@ def pending(conn: psycopg.Connection[Any], url: PostgresUrl) -> PendingMigration
     """
     with translated(url.where):
         check_server(conn, url)
-        version = _existing(conn, url)
+        version = _existing_version(conn, url)
         if version:
             _refuse_newer(conn, url, version)
-        return _lacking(version, installed(conn, url) if version else None)
+        return _pending_migrations(version, installed(conn, url) if version else None)
 
 
 def version_of(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
     """Return the schema version, or 0 if there is no ledger yet. Raise :class:`NotALedger` for an unrelated schema."""
     with translated(url.where):
-        return _version(conn, url) if _is_ledger(_state(conn, url), url) else 0
+        return _read_version(conn, url) if _is_ledger(_read_state(conn, url), url) else 0
 
 
 def check(conn: psycopg.Connection[Any], url: PostgresUrl) -> None:
@@ -252,8 +254,8 @@ def check(conn: psycopg.Connection[Any], url: PostgresUrl) -> None:
     """
     with translated(url.where):
         check_server(conn, url)
-        version = _existing(conn, url)
-        rules.check_usable(migrations(), version, url.where)
+        version = _existing_version(conn, url)
+        migration_rules.check_usable(migrations(), version, url.where)
         if version:
             _refuse_newer(conn, url, version)
         if missing := missing_functions(conn, url):
@@ -280,7 +282,7 @@ def check_environment(conn: psycopg.Connection[Any], url: PostgresUrl, environme
     """Raise :class:`EnvironmentMismatch` unless the ledger belongs to ``environment``."""
     with translated(url.where):
         rows = _rows(conn, url, "environment")
-    rules.check_environment(rows[0][0] if rows else None, environment, url.where)
+    migration_rules.check_environment(rows[0][0] if rows else None, environment, url.where)
 
 
 def check_server(conn: psycopg.Connection[Any], url: PostgresUrl) -> ServerInfo:
@@ -316,7 +318,7 @@ def _lock(conn: psycopg.Connection[Any], url: PostgresUrl) -> None:
     _run(conn, url, "migration_settings", f"{int(LOCK_WAIT_S * 1000)}ms")
 
 
-def _state(conn: psycopg.Connection[Any], url: PostgresUrl) -> _SchemaState:
+def _read_state(conn: psycopg.Connection[Any], url: PostgresUrl) -> _SchemaState:
     return _SchemaState(*_rows(conn, url, "migration_state", url.schema)[0])
 
 
@@ -339,50 +341,52 @@ def _is_ledger(state: _SchemaState, url: PostgresUrl) -> bool:
     return False
 
 
-def _existing(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
-    state = _state(conn, url)
+def _existing_version(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
+    state = _read_state(conn, url)
     if not state.exists:
         raise NotFound(f"ledger {url.where} does not exist", param="ledger", hint="create it with: redrive init")
-    return _version(conn, url) if _is_ledger(state, url) else 0
+    return _read_version(conn, url) if _is_ledger(state, url) else 0
 
 
 def _check_privileges(state: _SchemaState, url: PostgresUrl, server: ServerInfo) -> None:
-    missing = None
+    grant = None
     if not state.exists and not state.may_create_schema:
-        missing = f'GRANT CREATE ON DATABASE "{server.database}" TO "{server.user}"'
+        grant = f'GRANT CREATE ON DATABASE "{server.database}" TO "{server.user}"'
     elif state.exists and not (state.usage and state.may_create):
-        missing = f'GRANT USAGE, CREATE ON SCHEMA {url.schema} TO "{server.user}"'
-    if missing is not None:
+        grant = f'GRANT USAGE, CREATE ON SCHEMA {url.schema} TO "{server.user}"'
+    if grant is not None:
         raise LedgerReadOnly(
             f"ledger {url.where}: user {server.user!r} lacks the privilege to create the ledger's schema or tables",
             param="ledger",
-            hint=f"have an administrator run: {missing}; or the output of: redrive migrate --sql",
+            hint=f"have an administrator run: {grant}; or the output of: redrive migrate --sql",
         )
 
 
-def _version(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
+def _read_version(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
     version: int = _rows(conn, url, "migration_version")[0][0]
     return version
 
 
-def _lacking(version: int, there: install.InstalledFunctions | None, *, finish: bool = False) -> PendingMigrations:
-    todo, held = rules.lacking(migrations(), version, finish=finish)
-    return PendingMigrations(todo or ((install.step(),) if install.outdated(there) else ()), held)
+def _pending_migrations(
+    version: int, installed_functions: install.InstalledFunctions | None, *, finish: bool = False
+) -> PendingMigrations:
+    todo, second_phase = migration_rules.lacking(migrations(), version, finish=finish)
+    return PendingMigrations(todo or ((install.step(),) if install.outdated(installed_functions) else ()), second_phase)
 
 
 def _refuse_newer(conn: psycopg.Connection[Any], url: PostgresUrl, version: int) -> None:
-    known = migrations()[-1].version
-    if version > known:
-        rules.refuse_newer(_rows(conn, url, "migration_breaking", known)[0][0], version, url.where)
+    latest_version = migrations()[-1].version
+    if version > latest_version:
+        migration_rules.refuse_newer(_rows(conn, url, "migration_breaking", latest_version)[0][0], version, url.where)
 
 
 def _refuse_older(conn: psycopg.Connection[Any], url: PostgresUrl, todo: tuple[SchemaMigration, ...]) -> None:
     from redrive import __version__
 
-    if any(step.breaking for step in todo):
+    if any(migration.breaking for migration in todo):
         now: int = _rows(conn, url, "clock_read")[0][0]
-        found = _rows(conn, url, "migration_workers", now - LIVE_US)
-        rules.refuse_older([RunningWorker(*row) for row in found], __version__, url.where)
+        rows = _rows(conn, url, "migration_workers", now - LIVE_US)
+        migration_rules.refuse_older([RunningWorker(*row) for row in rows], __version__, url.where)
 
 
 def _rows(conn: psycopg.Connection[Any], url: PostgresUrl, name: str, *params: object) -> list[tuple[Any, ...]]:
@@ -393,8 +397,8 @@ def _run(conn: psycopg.Connection[Any], url: PostgresUrl, name: str, *params: ob
     conn.execute(text_of(name, url.schema).dollar, params or None)
 
 
-def _literal(url: PostgresUrl, name: str, *params: object) -> str:
+def _literal_statement(url: PostgresUrl, name: str, *params: object) -> str:
     statement = text_of(name, url.schema).dollar
     for number in range(len(params), 0, -1):
-        statement = statement.replace(f"${number}", rules.literal(params[number - 1]))
+        statement = statement.replace(f"${number}", migration_rules.literal(params[number - 1]))
     return statement.strip() + ";\n"

@@ -28,7 +28,7 @@ class Notifier:
         self._listener: Listener | None = None
         self._lock = threading.Lock()
         self._closed = False
-        self._own: set[int] = set()
+        self._own_pids: set[int] = set()
         """Backend PIDs of this process's own connections, whose notifications are ignored."""
         self.heard = 0
         """Number of notifications received from other processes."""
@@ -52,17 +52,17 @@ class Notifier:
         url = self._transactions.url
         with self._lock:
             if url.notify and self._listener is None and not self._closed:
-                listener = Listener(url, self._on_notify, self._own)
+                listener = Listener(url, self._on_notify, self._own_pids)
                 listener.start()
                 # Set last, so that the next subscriber retries if start() fails.
                 self._listener = self._transactions.connections.lender = listener
             self._workers.append(worker)
 
-        def end() -> None:
+        def unsubscribe() -> None:
             with self._lock:
                 self._workers.remove(worker)
 
-        return end
+        return unsubscribe
 
     @property
     def listening(self) -> bool:
@@ -83,9 +83,9 @@ class Notifier:
 
     def notifies_on(self, conn: psycopg.Connection[Any]) -> None:
         """Register a connection that sends NOTIFY, so that this process ignores its own notifications."""
-        if (pid := conn.pgconn.backend_pid) not in self._own:
-            self._own.add(pid)
-            weakref.finalize(conn, self._own.discard, pid)  # the server may give the PID to another client
+        if (pid := conn.pgconn.backend_pid) not in self._own_pids:
+            self._own_pids.add(pid)
+            weakref.finalize(conn, self._own_pids.discard, pid)  # the server may give the PID to another client
 
     def tell_others(self) -> None:
         """Wake the workers of all other processes."""

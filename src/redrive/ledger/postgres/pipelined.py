@@ -26,20 +26,20 @@ def accept_parts(
 ) -> dict[int, EnqueueResult]:
     """Send each part without waiting for the previous one. Return the duplicates by their index in the batch."""
     pending: dict[int, Callable[[], dict[int, EnqueueResult]]] = {}
-    first = 0
+    offset = 0
     try:
         with tx.conn.pipeline():
             for part in parts:
                 if isinstance(part, MergingEnqueueRequest):
                     raise NeedsOneStatement
-                pending[first] = accept.send(tx, environment, part, mode | accept.BRIEF)
-                first += len(part.items)
+                pending[offset] = accept.send(tx, environment, part, mode | accept.BRIEF)
+                offset += len(part.items)
             tx.post(sql("default_lock_timeout"))  # a commit that notifies may have to wait for another
     except Exception as exc:
         if (state_of(exc) or "").startswith(("55P03", "40")):  # a lock timeout or deadlock
             raise NeedsOneStatement from None
         raise
-    existing = {first + index: result for first, receive in pending.items() for index, result in receive().items()}
-    if any(result.decided is not AcceptResult.DUPLICATE for result in existing.values()):
+    duplicates = {offset + index: result for offset, receive in pending.items() for index, result in receive().items()}
+    if any(result.decided is not AcceptResult.DUPLICATE for result in duplicates.values()):
         raise NeedsOneStatement
-    return existing
+    return duplicates

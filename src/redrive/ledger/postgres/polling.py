@@ -36,7 +36,7 @@ class PollState:
         self._notifier = notifier
         self._phase = os.urandom(1)[0] / 256
         """A random fraction of the polling interval, so that idle workers do not all poll at once."""
-        self._last: PollResult | None = None
+        self._last_poll: PollResult | None = None
 
     def stamp(self) -> int:
         """Return a number that changes whenever a poll is due."""
@@ -45,23 +45,23 @@ class PollState:
 
     def next_due(self, routes: Iterable[int], after: int) -> int | None:
         """Return the first time after ``after`` at which a delivery for these handler versions (``routes``) is due."""
-        return self._ask(routes, after).due_at
+        return self._poll(routes, after).due_at
 
     def overdue(self) -> bool:
         """Return whether any lease or delivery has expired, reusing a recent poll if possible."""
-        last, now = self._last, self._transactions.estimate()
-        if last is None or not last.now <= now <= last.now + _RECENT_US:
-            last = self._ask((), -1)
-            now = last.now
-        return last.ends_at is not None and last.ends_at <= now
+        poll, now = self._last_poll, self._transactions.estimate()
+        if poll is None or not poll.now <= now <= poll.now + _RECENT_US:
+            poll = self._poll((), -1)
+            now = poll.now
+        return poll.ends_at is not None and poll.ends_at <= now
 
     def forget(self) -> None:
         """Discard the cached poll after the reaper has run."""
-        self._last = None
+        self._last_poll = None
 
-    def _ask(self, routes: Iterable[int], after: int) -> PollResult:
+    def _poll(self, routes: Iterable[int], after: int) -> PollResult:
         params = (array(routes), after)
-        look = PollResult._make(self._transactions.peek(lambda tx: tx.rows(sql("look"), params), bare=True)[0])
-        self._transactions.observe(look.now)
-        self._last = look
-        return look
+        poll = PollResult._make(self._transactions.peek(lambda tx: tx.rows(sql("look"), params), bare=True)[0])
+        self._transactions.observe(poll.now)
+        self._last_poll = poll
+        return poll

@@ -37,11 +37,11 @@ class PostgresRotation:
         self._at: dict[tuple[int, int], tuple[int, int]] = {}
         self._flows: OrderedDict[tuple[int, int], int] = OrderedDict()
         """The flow served last, by tenant share and queue (route and lane)."""
-        self._order: list[tuple[int, int]] = []
+        self._sorted_keys: list[tuple[int, int]] = []
         self._lows: dict[int, int] = {}
         self._lows_reset_at = float("-inf")
         self._empty_claims = 0
-        self._opens: int | None = None
+        self._next_poll_at: int | None = None
 
     def params(self, routes: Iterable[int], want: int) -> Params:
         """Return the worker's round-robin positions as the last nine parameters of the ``reserve`` claim query."""
@@ -49,29 +49,31 @@ class PostgresRotation:
         if now - self._lows_reset_at >= LOOK_AT_ALL_S:
             self._lows.clear()
             self._lows_reset_at = now
-        at = [(route, lane, *self._at[route, lane]) for route in routes for lane in LANES if (route, lane) in self._at]
-        near = self._near([share for _, _, share, _ in at], 2 * max(PASSED, want))
-        columns = [array(column) for column in zip(*at, strict=True)] or ["{}"] * 4
+        positions = [
+            (route, lane, *self._at[route, lane]) for route in routes for lane in LANES if (route, lane) in self._at
+        ]
+        upcoming = self._upcoming_keys([share for _, _, share, _ in positions], 2 * max(PASSED, want))
+        columns = [array(column) for column in zip(*positions, strict=True)] or ["{}"] * 4
         return (
             *columns,
-            array([line for _, line in near]),
-            array([share for share, _ in near]),
-            array([self._flows[key] for key in near]),
+            array([queue for _, queue in upcoming]),
+            array([share for share, _ in upcoming]),
+            array([self._flows[key] for key in upcoming]),
             array(self._lows),
             array(self._lows.values()),
         )
 
-    def _near(self, after: Sequence[int], most: int) -> list[tuple[int, int]]:
+    def _upcoming_keys(self, after: Sequence[int], limit: int) -> list[tuple[int, int]]:
         """Return the keys of the saved queue positions of the tenants that come next in the round robin."""
-        order = self._order
-        if len(order) <= most or not after:
-            return order[:most]
-        found: set[tuple[int, int]] = set()
+        order = self._sorted_keys
+        if len(order) <= limit or not after:
+            return order[:limit]
+        keys: set[tuple[int, int]] = set()
         for share in after:
-            begin = bisect_right(order, (share - 1, 1 << 63))
-            found.update(order[begin : begin + most])
-            found.update(order[: max(0, begin + most - len(order))])
-        return list(found)
+            start = bisect_right(order, (share - 1, 1 << 63))
+            keys.update(order[start : start + limit])
+            keys.update(order[: max(0, start + limit - len(order))])
+        return list(keys)
 
     def settle(self, info: dict[str, Any], brought: int) -> tuple[bool, int | None]:
         """Return whether the worker should look for more deliveries immediately, and otherwise when to look again.
@@ -80,27 +82,27 @@ class PostgresRotation:
         reported by any claim in the series.
         """
         if brought or not (info["more"] or self._empty_claims):
-            self._empty_claims, self._opens = 0, None
-        met = [at for at in (info["look_at"], self._opens) if at is not None]
-        look_at = min(met, default=None)
+            self._empty_claims, self._next_poll_at = 0, None
+        poll_times = [at for at in (info["look_at"], self._next_poll_at) if at is not None]
+        poll_at = min(poll_times, default=None)
         if info["more"] and not brought and self._empty_claims < IN_VAIN:
-            self._empty_claims, self._opens = self._empty_claims + 1, look_at
-            return True, look_at
-        self._empty_claims, self._opens = 0, None
-        return bool(info["more"] and brought), look_at
+            self._empty_claims, self._next_poll_at = self._empty_claims + 1, poll_at
+            return True, poll_at
+        self._empty_claims, self._next_poll_at = 0, None
+        return bool(info["more"] and brought), poll_at
 
     def learn(self, info: dict[str, Any]) -> None:
         """Save the round-robin positions that a claim query returned in ``info``, for the next claim to resume from."""
-        for route, lane, share, left in info["at"]:
-            self._at[route, lane] = (share, left)
+        for route, lane, share, remaining in info["at"]:
+            self._at[route, lane] = (share, remaining)
         flows = info["flows"]
-        for line, share, flow in zip(flows[::3], flows[1::3], flows[2::3], strict=True):
-            key = (share, line)
+        for queue, share, flow in zip(flows[::3], flows[1::3], flows[2::3], strict=True):
+            key = (share, queue)
             if key not in self._flows:
-                insort(self._order, key)
+                insort(self._sorted_keys, key)
                 if len(self._flows) >= REMEMBERED:
-                    gone, _ = self._flows.popitem(last=False)
-                    self._order.remove(gone)
+                    evicted_key, _ = self._flows.popitem(last=False)
+                    self._sorted_keys.remove(evicted_key)
             self._flows[key] = flow
             self._flows.move_to_end(key)
         self._lows = dict(sorted(zip(info["low_flows"], info["low_ats"], strict=True)))
@@ -108,5 +110,5 @@ class PostgresRotation:
 
 def read(info: str) -> dict[str, Any]:
     """Parse the JSON in a claim query's last row, which has the round-robin positions and when to poll again."""
-    found: dict[str, Any] = json.loads(info)
-    return found
+    parsed: dict[str, Any] = json.loads(info)
+    return parsed

@@ -13,9 +13,9 @@ from typing import Final, NamedTuple
 
 from redrive.ledger.statements import bare, texts
 
-_encoded: Final = json.JSONEncoder(separators=(",", ":")).encode
+_encode_json: Final = json.JSONEncoder(separators=(",", ":")).encode
 _digits: Final = int.__repr__
-_FEW: Final = 16
+_SHORT_ARRAY: Final = 16
 """Length from which the JSON encoder repays its setup."""
 _NUMBERED: Final = re.compile(r"\$(\d+)")
 
@@ -47,6 +47,6 @@ def rendered(source: str, schema: str) -> StatementText:
 def array(values: Iterable[int]) -> str:
     """Format integers as an array literal, which works with every driver and is faster than their adapters."""
     numbers = list(values)
-    if len(numbers) < _FEW:
+    if len(numbers) < _SHORT_ARRAY:
         return "{" + ",".join(map(_digits, numbers)) + "}"
-    return "{" + _encoded(numbers)[1:-1] + "}"
+    return "{" + _encode_json(numbers)[1:-1] + "}"

@@ -27,12 +27,12 @@ KEPT: Final = 4
 """Number of threads for asynchronous calls."""
 MAX_IDLE: Final = KEPT + 3
 """Idle connections that a busy process keeps: one for each of those threads, and for claims, outcomes and enqueues."""
-_FIRST_S: Final = 0.05
+_FIRST_BACKOFF_S: Final = 0.05
 
 
 def backoff(failures: int) -> float:
     """Return the retry delay in seconds: capped exponential backoff with jitter."""
-    return float(min(_FIRST_S * 2 ** min(failures, 6), 1.0) * (0.5 + random.random()))  # noqa: S311
+    return float(min(_FIRST_BACKOFF_S * 2 ** min(failures, 6), 1.0) * (0.5 + random.random()))  # noqa: S311
 
 
 class Transactions:
@@ -42,11 +42,11 @@ class Transactions:
         self.url = url
         self._clock = clock
         self.begin_anew()
-        self._seen = (0, time.monotonic_ns())
+        self._last_observed = (0, time.monotonic_ns())
         """Ledger time when it was last read, and this process's clock at that moment."""
 
     @property
-    def _framed(self) -> bool:
+    def _needs_transaction(self) -> bool:
         """Whether even a single statement needs a transaction. Any reconnect may switch the URL to pooled mode."""
         return self.url.pooled or self._clock is not None or failpoint.ARMED
 
@@ -72,12 +72,12 @@ class Transactions:
         """Estimate ledger time without querying the database."""
         if self._clock is not None:
             return self._clock()
-        now, since = self._seen
+        now, since = self._last_observed
         return now + (time.monotonic_ns() - since) // 1000
 
     def observe(self, now: int) -> None:
         """Record ``now`` as the current ledger time."""
-        self._seen = (now, time.monotonic_ns())
+        self._last_observed = (now, time.monotonic_ns())
 
     # Writing.
 
@@ -89,10 +89,10 @@ class Transactions:
         This is for the hot path: it does not retry, and omits BEGIN and COMMIT where possible.
         """
         tx = PsycopgTx(conn, self.url.schema)
-        if not (self._framed or framed):
+        if not (self._needs_transaction or framed):
             return work(tx)
         with conn.transaction():
-            self._set(tx)
+            self._apply_settings(tx)
             result = work(tx)
             hit(point + ".before_commit")
         for call in tx.after_commit:
@@ -105,7 +105,7 @@ class Transactions:
 
         If the response to COMMIT is lost, look up the transaction ID so that a committed operation is never repeated.
         """
-        end = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + PATIENCE_S
         failures = 0
         while True:
             commit = _Commit()
@@ -118,9 +118,9 @@ class Transactions:
                 if exc.__cause__ is None or not lost(exc.__cause__):
                     raise
                 failures += 1
-                if commit.asked and commit.transaction and self._took_effect(commit.transaction, end):
+                if commit.asked and commit.transaction and self._did_commit(commit.transaction, deadline):
                     return commit.done(results[0])
-                if time.monotonic() >= end:
+                if time.monotonic() >= deadline:
                     raise
                 time.sleep(backoff(failures))
 
@@ -129,7 +129,7 @@ class Transactions:
     ) -> None:
         tx = PsycopgTx(conn, self.url.schema)
         with conn.transaction():
-            self._set(tx)
+            self._apply_settings(tx)
             now: int = tx.rows(sql("clock_read"))[0][0]
             self.observe(now)
             results.append(operation(tx, now))
@@ -142,13 +142,13 @@ class Transactions:
         if commit.transaction:
             hit(point + ".after_commit")
 
-    def _set(self, tx: PostgresTx) -> None:
+    def _apply_settings(self, tx: PostgresTx) -> None:
         """Apply per-transaction settings, which are needed behind a pooler or with a test clock."""
-        if self._framed:
+        if self._needs_transaction:
             tx.rows(sql("transaction_settings"), ("" if self._clock is None else str(self._clock()),))
 
-    def _took_effect(self, transaction: Row, end: float) -> bool:
-        """Return whether a transaction committed. Raise :class:`LedgerUnavailable` if still unknown at ``end``."""
+    def _did_commit(self, transaction: Row, deadline: float) -> bool:
+        """Return whether a transaction committed. Raise :class:`LedgerUnavailable` if still unknown at ``deadline``."""
         failures = 0
         while True:
             try:
@@ -157,14 +157,14 @@ class Transactions:
                 if status in ("committed", "aborted"):
                     return bool(status == "committed")
                 if status == "unverified":
-                    end = 0.0
+                    deadline = 0.0
             except InvalidInput:
-                end = 0.0  # the new primary after a failover does not know this ID, so give up
+                deadline = 0.0  # the new primary after a failover does not know this ID, so give up
             except LedgerError as exc:
                 if exc.__cause__ is None or not lost(exc.__cause__):
                     raise
             failures += 1
-            if time.monotonic() >= end:
+            if time.monotonic() >= deadline:
                 raise LedgerUnavailable(
                     "the connection was lost during commit, and it is unknown whether the transaction committed",
                     hint="check whether the operation took effect before retrying",
@@ -175,14 +175,14 @@ class Transactions:
 
     def read(self, query: Callable[[Any], T]) -> T:
         """Run ``query(tx)`` on one snapshot."""
-        return self._twice(lambda fresh: self._read(query, fresh))
+        return self._retry_once(lambda fresh: self._read(query, fresh))
 
     def _read(self, query: Callable[[Any], T], fresh: bool) -> T:
         with self.connections.use(fresh=fresh) as conn:
             tx = PsycopgTx(conn, self.url.schema)
             tx.post(sql("read_begin"))
             try:
-                self._set(tx)
+                self._apply_settings(tx)
                 return query(tx)
             finally:
                 if not conn.broken:
@@ -193,23 +193,23 @@ class Transactions:
 
         Set ``bare`` when calling a SQL function that has its own settings and so needs no transaction behind a pooler.
         """
-        if self._framed and not (bare and self._clock is None):
+        if self._needs_transaction and not (bare and self._clock is None):
             return self.read(query)
 
-        def look(fresh: bool) -> T:
+        def run_query(fresh: bool) -> T:
             with self.connections.use(fresh=fresh) as conn:
                 return query(PsycopgTx(conn, self.url.schema))
 
-        return self._twice(look)
+        return self._retry_once(run_query)
 
-    def _twice(self, look: Callable[[bool], T]) -> T:
+    def _retry_once(self, run_query: Callable[[bool], T]) -> T:
         """Run a read, retrying once on a new connection in case the idle one was closed remotely."""
         try:
-            return look(False)
+            return run_query(False)
         except LedgerError as exc:
             if exc.__cause__ is None or not lost(exc.__cause__):
                 raise
-            return look(True)
+            return run_query(True)
 
 
 class _Commit:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 _SAVEPOINT: Final = "redrive_part"
-_AT_ONCE: Final = {"stream_results": False}
+_NO_STREAMING: Final = {"stream_results": False}
 """Overrides the application's streaming option, since a server-side cursor would run statements incrementally."""
 
 
@@ -68,12 +68,12 @@ class PostgresTx:
     @contextmanager
     def savepoint(self) -> Iterator[Savepoint]:
         """Open a savepoint. Nested savepoints can share a name, which refers to the innermost one."""
-        told = len(self.after_commit)
+        callback_count = len(self.after_commit)
         self.post(f"SAVEPOINT {_SAVEPOINT}")
         try:
             yield _PostgresSavepoint(self)
         except Exception:
-            del self.after_commit[told:]
+            del self.after_commit[callback_count:]
             self.run(f"ROLLBACK TO SAVEPOINT {_SAVEPOINT}")
             self.run(f"RELEASE SAVEPOINT {_SAVEPOINT}")
             raise
@@ -140,8 +140,10 @@ class AsyncPsycopgTx(PostgresTx):
         from psycopg.rows import tuple_row
 
         cursor = driver().AsyncRawCursor(self.conn, row_factory=tuple_row)
-        made: psycopg.AsyncCursor[Any] = await cursor.execute(self._text(sql).dollar, params or None, binary=True)
-        return made
+        executed_cursor: psycopg.AsyncCursor[Any] = await cursor.execute(
+            self._text(sql).dollar, params or None, binary=True
+        )
+        return executed_cursor
 
     async def _rows(self, sql: str, params: Params) -> list[Row]:
         return await (await self._execute(sql, params)).fetchall()
@@ -169,29 +171,29 @@ class AsyncpgTx(PostgresTx):
         return _wait(self._rows(sql, params))
 
     def run(self, sql: str, params: Params = ()) -> int:
-        done: str = _wait(self.conn.execute(self._text(sql).dollar, *params))
-        count = done.rpartition(" ")[2]
+        status: str = _wait(self.conn.execute(self._text(sql).dollar, *params))
+        count = status.rpartition(" ")[2]
         return int(count) if count.isdecimal() else -1
 
 
 class PostgresSqlAlchemyTx(PostgresTx):
     """A transaction on a SQLAlchemy connection, sync or (through ``run_sync``) async."""
 
-    __slots__ = ("_by_number", "connection")
+    __slots__ = ("_uses_numbered_params", "connection")
 
     def __init__(self, connection: sa.Connection, schema: str) -> None:
         super().__init__(schema)
         self.connection = connection
-        self._by_number = connection.dialect.paramstyle.startswith("numeric")
+        self._uses_numbered_params = connection.dialect.paramstyle.startswith("numeric")
 
     def _execute(self, sql: str, params: Params) -> sa.CursorResult[Any]:
         text = self._text(sql)
-        if self._by_number:
-            return self.connection.exec_driver_sql(text.dollar, tuple(params), execution_options=_AT_ONCE)
+        if self._uses_numbered_params:
+            return self.connection.exec_driver_sql(text.dollar, tuple(params), execution_options=_NO_STREAMING)
         values = tuple(params[index] for index in text.order)
         # Without parameters the driver leaves percent signs alone.
         return self.connection.exec_driver_sql(
-            text.percent if values else text.dollar, values or None, execution_options=_AT_ONCE
+            text.percent if values else text.dollar, values or None, execution_options=_NO_STREAMING
         )
 
     def rows(self, sql: str, params: Params = ()) -> list[Row]:
@@ -232,12 +234,12 @@ async def bridged(work: Callable[[], T]) -> T:
         )
     from sqlalchemy.util import greenlet_spawn
 
-    done: T = await greenlet_spawn(work)
-    return done
+    result: T = await greenlet_spawn(work)
+    return result
 
 
-def _wait(doing: Coroutine[Any, Any, T]) -> T:
+def _wait(coroutine: Coroutine[Any, Any, T]) -> T:
     from sqlalchemy.util import await_only
 
-    done: T = await_only(doing)
-    return done
+    result: T = await_only(coroutine)
+    return result

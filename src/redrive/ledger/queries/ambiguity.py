@@ -39,18 +39,18 @@ class EffectAssessment(NamedTuple):
 
 def verdicts(tx: Tx, seqs: Sequence[int]) -> dict[int, EffectAssessment]:
     """Determine whether each delivery took effect, by seq."""
-    wanted = (json.dumps(seqs),)
-    tried = {seq: list(rows) for seq, rows in groupby(tx.rows(sql("tried"), wanted), itemgetter(0))}
-    noted = tx.rows(sql("reported_late"), wanted)
-    reported = {seq for seq, kind in noted if kind in REPORTS}
-    imported = {seq for seq, kind in noted if kind == IMPORTED}
-    found = {}
+    params = (json.dumps(seqs),)
+    attempts_by_seq = {seq: list(rows) for seq, rows in groupby(tx.rows(sql("tried"), params), itemgetter(0))}
+    transitions = tx.rows(sql("reported_late"), params)
+    reported_seqs = {seq for seq, kind in transitions if kind in REPORTS}
+    imported_seqs = {seq for seq, kind in transitions if kind == IMPORTED}
+    judgements = {}
     classify = cache(_classify)  # deliveries that failed in the same outage mostly have the same history
     for seq in seqs:
-        rows = tried.get(seq, [])
+        rows = attempts_by_seq.get(seq, [])
         history = tuple(tuple(row[1:8]) for row in rows)
-        found[seq] = EffectAssessment(rows, *classify(history, seq in reported, seq in imported))
-    return found
+        judgements[seq] = EffectAssessment(rows, *classify(history, seq in reported_seqs, seq in imported_seqs))
+    return judgements
 
 
 def _classify(history: Sequence[Row], reported: bool, imported: bool) -> tuple[EffectVerdict, Ambiguity | None]:
@@ -63,14 +63,14 @@ def judged(tx: Tx, found: Sequence[tuple[int, View]]) -> list[View]:
     """Fill in the fields that derive from a delivery's attempts, in place, given (seq, view) pairs."""
     if not found:
         return []
-    known_of = verdicts(tx, [seq for seq, _ in found])
+    judgements = verdicts(tx, [seq for seq, _ in found])
     views = []
     for seq, view in found:
-        rows, verdict, ambiguity = known_of[seq]
+        rows, verdict, ambiguity = judgements[seq]
         category = view.last_category if isinstance(view, DeliveryView) else view.category
         status, error, location = _last_result(rows, view.generation, category)
-        known = (verdict, known_of[seq].ambiguous, ambiguity, status, error, location)
-        for name, value in zip(_DERIVED, known, strict=True):
+        values = (verdict, judgements[seq].ambiguous, ambiguity, status, error, location)
+        for name, value in zip(_DERIVED, values, strict=True):
             object.__setattr__(view, name, value)  # the view is not shared yet, and copying would dominate the cost
         if isinstance(view, DeliveryView):
             throttled = sum(1 for row in rows if row[1] == view.generation and row[5] & Flag.TOLD_TO_WAIT.value)

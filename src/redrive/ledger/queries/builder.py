@@ -80,56 +80,60 @@ def delivery_statement(tx: Tx, filters: DeliveryFilter, before: int | None, limi
 
     Returns None if the filters contradict each other.
     """
-    wanted = _wanted(tx, filters, before)
-    return None if wanted is None else _statement(tx, wanted, limit)
+    plan = _plan_search(tx, filters, before)
+    return None if plan is None else _statement(tx, plan, limit)
 
 
 def bounded_statement(
     tx: Tx, filters: DeliveryFilter, before: int | None, limit: int, most: int
 ) -> tuple[Select | None, int | None]:
     """Build a search that scans at most ``most`` deliveries. Also return the seq to continue from, if any remain."""
-    wanted = _wanted(tx, filters, before)
-    if wanted is None:
+    plan = _plan_search(tx, filters, before)
+    if plan is None:
         return None, None
-    low = _edge(tx, wanted, most)
-    return _statement(tx, wanted if low is None else replace(wanted, low=low), limit), low
+    low = _scan_boundary(tx, plan, most)
+    return _statement(tx, plan if low is None else replace(plan, low=low), limit), low
 
 
 def oldest_seqs(tx: Tx, filters: DeliveryFilter, after: int, limit: int) -> list[int]:
     """Return the seqs of up to ``limit`` matching deliveries above ``after``, oldest first."""
     steady(tx)
     # Finished deliveries precede most unfinished ones, so the first page skips them whatever the size of the backlog.
-    is_live = filters.dispositions is not None and not any(one > Disposition.LEASED for one in filters.dispositions)
-    wanted = _wanted(tx, filters, None, "live" if is_live and not after else None)
-    if wanted is None:
+    is_live = filters.dispositions is not None and not any(
+        wanted_state > Disposition.LEASED for wanted_state in filters.dispositions
+    )
+    plan = _plan_search(tx, filters, None, "live" if is_live and not after else None)
+    if plan is None:
         return []
-    search = _statement(tx, replace(wanted, low=max(after + 1, wanted.low or 0), direction=sa.asc), limit)
+    search = _statement(tx, replace(plan, low=max(after + 1, plan.low or 0), direction=sa.asc), limit)
     return [seq for (seq,) in tx.rows(*compiled(tx, search.with_only_columns(search.selected_columns[0]).limit(limit)))]
 
 
-def _statement(tx: Tx, wanted: _SearchPlan, limit: int) -> Select:
-    made = _on_sqlite(wanted) if tx.dialect == "sqlite" else _on_postgres(tx, wanted)
-    return made.limit(limit + 1)
+def _statement(tx: Tx, plan: _SearchPlan, limit: int) -> Select:
+    statement = _sqlite_statement(plan) if tx.dialect == "sqlite" else _postgres_statement(tx, plan)
+    return statement.limit(limit + 1)
 
 
-def _edge(tx: Tx, wanted: _SearchPlan, most: int) -> int | None:
-    """Return the sequence number at which a newest-first search must stop to scan at most ``most`` deliveries.
+def _scan_boundary(tx: Tx, plan: _SearchPlan, max_rows: int) -> int | None:
+    """Return the sequence number at which a newest-first search must stop to scan at most ``max_rows`` deliveries.
 
     Returns None if no rows lie beyond it, or if the search is driven by an event or by unfinished or dead deliveries.
     """
     d = delivery.c
-    if wanted.start == "seq":
-        order, clauses = [d.seq], _within(d.seq, wanted)
-    elif wanted.start == "destination" or wanted.start == "tenant":
-        order, value = [d[wanted.start], d.seq], str(getattr(wanted, wanted.start))
-        clauses = [d[wanted.start] == value, *_within(d.seq, wanted)]
+    if plan.start == "seq":
+        order, clauses = [d.seq], _within(d.seq, plan)
+    elif plan.start == "destination" or plan.start == "tenant":
+        order, value = [d[plan.start], d.seq], str(getattr(plan, plan.start))
+        clauses = [d[plan.start] == value, *_within(d.seq, plan)]
         if tx.dialect == "postgres":
-            clauses = [walk(order, [value], wanted.low, wanted.high)]
+            clauses = [walk(order, [value], plan.low, plan.high)]
     else:
         return None
-    last = sa.select(d.seq).where(*clauses).order_by(*(one.desc() for one in order)).offset(most - 1).limit(2)
-    found = tx.rows(*compiled(tx, last))
-    return found[0][0] if len(found) == 2 else None
+    boundary_query = (
+        sa.select(d.seq).where(*clauses).order_by(*(column.desc() for column in order)).offset(max_rows - 1).limit(2)
+    )
+    rows = tx.rows(*compiled(tx, boundary_query))
+    return rows[0][0] if len(rows) == 2 else None
 
 
 def view_columns(d: Any, s: Any, e: Any, policy: Any, name: Any) -> list[sa.ColumnElement[Any]]:
@@ -143,15 +147,17 @@ def view_columns(d: Any, s: Any, e: Any, policy: Any, name: Any) -> list[sa.Colu
     ]
 
 
-def _wanted(tx: Tx, filters: DeliveryFilter, before: int | None, preferred: Start | None = None) -> _SearchPlan | None:
+def _plan_search(
+    tx: Tx, filters: DeliveryFilter, before: int | None, preferred: Start | None = None
+) -> _SearchPlan | None:
     d, s = delivery.c, state.c
     states, events = equal(s, filters, ("generation",)), list[Clause]()
     if filters.status is not None:
         states.append(last_attempt(s.seq, attempt.c.status == filters.status))
     states += failed_with(s, filters)
     if filters.ambiguous is not None:
-        doubtful = in_doubt(s.seq)
-        states.append(doubtful if filters.ambiguous else ~doubtful)
+        outcome_unknown = in_doubt(s.seq)
+        states.append(outcome_unknown if filters.ambiguous else ~outcome_unknown)
     if filters.category is not None:
         states.append(s.last_category == filters.category)
     events += of_types(tx, event.c.event_type, filters)
@@ -167,33 +173,33 @@ def _wanted(tx: Tx, filters: DeliveryFilter, before: int | None, preferred: Star
     if filters.held or filters.hold or filters.due_at is not None:
         dispositions &= {Disposition.WAITING}
     x = dead_letter.c
-    if letter := equal(x, filters, ("cause",)) + between(x.died_at, filters.dead_since, filters.dead_until):
-        states.append(exists(dead_letter, x.seq == s.seq, x.state != DeadLetterState.REDRIVEN.value, *letter))
+    if dead_clauses := equal(x, filters, ("cause",)) + between(x.died_at, filters.dead_since, filters.dead_until):
+        states.append(exists(dead_letter, x.seq == s.seq, x.state != DeadLetterState.REDRIVEN.value, *dead_clauses))
         dispositions &= {Disposition.DEAD}
     if not dispositions:
         return None
     if len(dispositions) < len(Disposition):
-        states.append(unindexed(tx, s.disposition).in_([int(w) for w in sorted(dispositions)]))
+        states.append(unindexed(tx, s.disposition).in_([int(member) for member in sorted(dispositions)]))
     deliveries: list[Clause] = []
     start: Start | None = None
     if filters.key is not None:
         deliveries.append(d.key == filters.key)
         if filters.handler is not None and filters.tenant is not None and filters.key:
-            raw = identity.delivery_id(filters.handler, filters.tenant, filters.key)
-            found = tx.rows(*compiled(tx, sa.select(identities.c.seq).where(identities.c.delivery_id == raw)))
-            deliveries += [d.seq == row[0] for row in found]
-            start = "seq" if found else None
+            raw_id = identity.delivery_id(filters.handler, filters.tenant, filters.key)
+            rows = tx.rows(*compiled(tx, sa.select(identities.c.seq).where(identities.c.delivery_id == raw_id)))
+            deliveries += [d.seq == row[0] for row in rows]
+            start = "seq" if rows else None
     if filters.event_key is not None:
-        found = []
+        rows = []
         if filters.tenant is not None and filters.event_key:
-            raw = identity.event_id(filters.tenant, filters.event_key)
-            found = tx.rows(*compiled(tx, sa.select(event.c.event_seq).where(event.c.event_id == raw)))
-        if found:
-            deliveries.append(d.event_seq == found[0][0])
+            raw_id = identity.event_id(filters.tenant, filters.event_key)
+            rows = tx.rows(*compiled(tx, sa.select(event.c.event_seq).where(event.c.event_id == raw_id)))
+        if rows:
+            deliveries.append(d.event_seq == rows[0][0])
             start = start or "event"
         else:
             events.append(event.c.event_key == filters.event_key)
-    start = start or preferred or _start(tx, filters, dispositions)
+    start = start or preferred or _choose_access_path(tx, filters, dispositions)
     for name in ("tenant", "scope", "destination", "handler"):
         value = getattr(filters, name)
         if value is not None and name != start:
@@ -204,12 +210,12 @@ def _wanted(tx: Tx, filters: DeliveryFilter, before: int | None, preferred: Star
     accepted = overlap((filters.since, filters.until), (filters.accepted_since, filters.accepted_until))
     low, high = keys_between(tx, d.seq, d.first_queued_at, *accepted)
     deliveries += between(d.first_queued_at, *accepted)
-    bounds = [b for b in (before, high) if b is not None]
+    bounds = [bound for bound in (before, high) if bound is not None]
     high = min(bounds) if bounds else None
     return _SearchPlan(start, deliveries, states, events, filters.tenant, filters.destination, low, high)
 
 
-def _start(tx: Tx, filters: DeliveryFilter, dispositions: set[Disposition]) -> Start:
+def _choose_access_path(tx: Tx, filters: DeliveryFilter, dispositions: set[Disposition]) -> Start:
     if dispositions == {Disposition.DEAD}:
         # Each dead delivery has exactly one dead letter that has not been replayed, and that table is small.
         return "dead"
@@ -223,57 +229,57 @@ def _start(tx: Tx, filters: DeliveryFilter, dispositions: set[Disposition]) -> S
     return "tenant" if filters.tenant is not None else "seq"
 
 
-def _plus(column: sa.Column[Any]) -> sa.ColumnElement[Any]:
+def _unary_plus(column: sa.Column[Any]) -> sa.ColumnElement[Any]:
     return UnaryExpression(column, operator=custom_op("+"), type_=column.type)
 
 
 def unindexed(tx: Tx, column: sa.Column[Any]) -> sa.ColumnElement[Any]:
     """Wrap a column in a no-op expression so that the planner cannot use its indexes."""
     if tx.dialect == "sqlite":
-        return _plus(column)
+        return _unary_plus(column)
     if isinstance(column.type, sa.Text):
         return column + sa.literal("", literal_execute=True)
     return column + _ZERO
 
 
-def _within(key: sa.ColumnElement[Any], wanted: _SearchPlan) -> list[Clause]:
-    return between(key, wanted.low, wanted.high)
+def _within(key: sa.ColumnElement[Any], plan: _SearchPlan) -> list[Clause]:
+    return between(key, plan.low, plan.high)
 
 
-def _on_sqlite(wanted: _SearchPlan) -> Select:
+def _sqlite_statement(plan: _SearchPlan) -> Select:
     d, s = delivery.c, state.c
     root: sa.FromClause = sa.join(delivery, state, s.seq == d.seq)
     hint: tuple[sa.Table, str] | None = None
-    clauses = [*wanted.states, *wanted.events, *wanted.deliveries]
+    clauses = [*plan.states, *plan.events, *plan.deliveries]
     order: Any = d.seq
-    if wanted.start == "dead":
-        letter = dead_letter.c
-        same = sa.and_(s.seq == _plus(letter.seq), letter.state != DeadLetterState.REDRIVEN.value)
-        root = sa.join(dead_letter, state, same).join(delivery, d.seq == s.seq)
-        order = letter.seq
-    elif wanted.start == "leased":
+    if plan.start == "dead":
+        dead = dead_letter.c
+        join_condition = sa.and_(s.seq == _unary_plus(dead.seq), dead.state != DeadLetterState.REDRIVEN.value)
+        root = sa.join(dead_letter, state, join_condition).join(delivery, d.seq == s.seq)
+        order = dead.seq
+    elif plan.start == "leased":
         hint = (state, "INDEXED BY delivery_state_leased")
         clauses.append(s.disposition == _ONE)
         order = s.seq
-    elif wanted.start == "live":
+    elif plan.start == "live":
         hint = (state, "INDEXED BY delivery_state_deadline")
         clauses.append(s.disposition <= _ONE)
         order = s.seq
-    elif wanted.start == "destination":
+    elif plan.start == "destination":
         hint = (delivery, "INDEXED BY delivery_by_destination")
-        clauses.append(d.destination == wanted.destination)
-    elif wanted.start == "tenant":
+        clauses.append(d.destination == plan.destination)
+    elif plan.start == "tenant":
         hint = (delivery, "INDEXED BY delivery_by_tenant")
-        clauses.append(d.tenant == wanted.tenant)
+        clauses.append(d.tenant == plan.tenant)
     g = generation.c
     root = root.outerjoin(event, event.c.event_seq == d.event_seq)
     root = root.outerjoin(generation, sa.and_(g.seq == s.seq, g.generation == s.generation))
     root = root.outerjoin(worker, worker.c.worker == s.leased_by)
     columns = view_columns(d, s, event.c, g.policy_version, worker.c.name)
-    statement = sa.select(d.seq, *columns).select_from(root).where(*clauses, *_within(order, wanted))
+    statement = sa.select(d.seq, *columns).select_from(root).where(*clauses, *_within(order, plan))
     if hint is not None:
         statement = statement.with_hint(*hint, dialect_name="sqlite")
-    return statement.order_by(wanted.direction(order))
+    return statement.order_by(plan.direction(order))
 
 
 def beside(table: sa.Table, name: str, *clauses: Clause) -> Any:
@@ -281,55 +287,55 @@ def beside(table: sa.Table, name: str, *clauses: Clause) -> Any:
     return sa.select(*table.c).where(*clauses).offset(_NO_MERGE).correlate_except(table).lateral(name)
 
 
-def _on_postgres(tx: Tx, wanted: _SearchPlan) -> Select:
+def _postgres_statement(tx: Tx, plan: _SearchPlan) -> Select:
     where: list[Clause] = []
     order: list[sa.ColumnElement[Any]]
     root: sa.FromClause
     d: Any = delivery.c
     s: Any
     states: Any
-    if wanted.start in ("dead", "leased", "live"):
-        if wanted.start == "dead":
-            letter = dead_letter.c
-            states = beside(state, "s", state.c.seq == letter.seq, *wanted.states)
-            root, order = sa.join(dead_letter, states, sa.true()), [letter.seq]
-            where = [letter.state != DeadLetterState.REDRIVEN.value, *_within(letter.seq, wanted)]
+    if plan.start in ("dead", "leased", "live"):
+        if plan.start == "dead":
+            dead = dead_letter.c
+            states = beside(state, "s", state.c.seq == dead.seq, *plan.states)
+            root, order = sa.join(dead_letter, states, sa.true()), [dead.seq]
+            where = [dead.state != DeadLetterState.REDRIVEN.value, *_within(dead.seq, plan)]
         else:
-            states = _live(tx, wanted)
+            states = _unfinished_subquery(tx, plan)
             root, order = states, [states.c.place]
         s = states.c
-        deliveries = beside(delivery, "d", delivery.c.seq == s.seq, *wanted.deliveries)
+        deliveries = beside(delivery, "d", delivery.c.seq == s.seq, *plan.deliveries)
         root, d = root.join(deliveries, sa.true()), deliveries.c
     else:
-        if wanted.start == "destination" or wanted.start == "tenant":
-            order = [d[wanted.start], d.seq]
-            where = [walk(order, [getattr(wanted, wanted.start)], wanted.low, wanted.high)]
+        if plan.start == "destination" or plan.start == "tenant":
+            order = [d[plan.start], d.seq]
+            where = [walk(order, [getattr(plan, plan.start)], plan.low, plan.high)]
         else:
             # Sort an event's few deliveries. Ordering by the bare key would scan the whole table.
-            order = [d.seq if wanted.start == "seq" else d.seq + _ZERO]
-            where = _within(d.seq if wanted.start == "seq" else order[0], wanted)
-        where += wanted.deliveries
-        states = beside(state, "s", state.c.seq == d.seq, *wanted.states)
+            order = [d.seq if plan.start == "seq" else d.seq + _ZERO]
+            where = _within(d.seq if plan.start == "seq" else order[0], plan)
+        where += plan.deliveries
+        states = beside(state, "s", state.c.seq == d.seq, *plan.states)
         root, s = sa.join(delivery, states, sa.true()), states.c
-    events = beside(event, "e", event.c.event_seq == d.event_seq, *wanted.events)
-    root = root.join(events, sa.true(), isouter=not wanted.events)
+    events = beside(event, "e", event.c.event_seq == d.event_seq, *plan.events)
+    root = root.join(events, sa.true(), isouter=not plan.events)
     g = generation.c
     policy: Select = sa.select(g.policy_version).where(g.seq == s.seq, g.generation == s.generation)
-    label: Select = sa.select(worker.c.name).where(worker.c.worker == s.leased_by)
-    columns = view_columns(d, s, events.c, _one(policy, generation), _one(label, worker))
-    return sa.select(d.seq, *columns).select_from(root).where(*where).order_by(*map(wanted.direction, order))
+    worker_name: Select = sa.select(worker.c.name).where(worker.c.worker == s.leased_by)
+    columns = view_columns(d, s, events.c, _scalar_subquery(policy, generation), _scalar_subquery(worker_name, worker))
+    return sa.select(d.seq, *columns).select_from(root).where(*where).order_by(*map(plan.direction, order))
 
 
-def _one(statement: Select, table: sa.Table) -> sa.ScalarSelect[Any]:
+def _scalar_subquery(statement: Select, table: sa.Table) -> sa.ScalarSelect[Any]:
     return statement.correlate_except(table).scalar_subquery()
 
 
-def _live(tx: Tx, wanted: _SearchPlan) -> Any:
+def _unfinished_subquery(tx: Tx, plan: _SearchPlan) -> Any:
     """Select unfinished deliveries in seq order. ``seq + 0`` forces their partial index instead of the primary key."""
-    place = state.c.seq + _ZERO
-    clauses = [state.c.disposition <= _ONE, *wanted.states, *_within(place, wanted)]
-    if wanted.start == "leased":
+    position = state.c.seq + _ZERO
+    clauses = [state.c.disposition <= _ONE, *plan.states, *_within(position, plan)]
+    if plan.start == "leased":
         until = tx.rows(sql("clock_read"))[0][0] + LEASE_US
         clauses.append(until >= ENDS)
-    live = sa.select(*state.c, place.label("place")).where(*clauses)
-    return live.order_by(wanted.direction(place)).offset(_NO_MERGE).subquery("s")
+    live = sa.select(*state.c, position.label("place")).where(*clauses)
+    return live.order_by(plan.direction(position)).offset(_NO_MERGE).subquery("s")

@@ -38,8 +38,8 @@ def plain(value: Any) -> Any:
 
 def refuse_empty(filters: Mapping[str, object]) -> None:
     """Raise :class:`InvalidInput` if a filter of a state-changing action is blank, or lists a blank value."""
-    for name, given in filters.items():
-        for value in given if isinstance(given, (list, tuple)) else (given,):
+    for name, filter_value in filters.items():
+        for value in filter_value if isinstance(filter_value, (list, tuple)) else (filter_value,):
             if isinstance(value, str) and not isinstance(value, ExplicitEmpty) and not value.strip():
                 hint = "check for an unset variable"
                 if name == "destination":
@@ -208,7 +208,7 @@ PARAMETERS: Final = (
     Parameter("dead_until", "Dead-lettered before", "Only deliveries dead-lettered before this time", datetime),
 )
 """Each row becomes a CLI option, an API and client parameter, and a console field."""
-CHOOSING: Final = tuple(one.field for one in PARAMETERS)
+CHOOSING: Final = tuple(parameter.field for parameter in PARAMETERS)
 """Filter fields that select dead letters for an action."""
 
 

@@ -16,26 +16,35 @@ from redrive.ledger.tx import Tx
 def error_groups(tx: Tx, filters: DeadLetterFilter, most: int | None = None) -> list[ErrorGroup]:
     """Group the matching dead letters, or only the newest ``most`` of them, largest group first."""
     steady(tx)
-    x = dead_letter.c
-    matches = select_dead(tx, filters, x.dead_letter, x.handler, x.seq, x.generation)
+    dead = dead_letter.c
+    matches = select_dead(tx, filters, dead.dead_letter, dead.handler, dead.seq, dead.generation)
     if most is not None:
-        matches = matches.order_by(x.dead_letter.desc()).limit(most)
-    m = matches.subquery("matches").c
-    details = latest(ERROR, m).label("error"), latest(attempt.c.location, m).label("location")
-    c = sa.select(m.dead_letter, m.handler, *details).subquery("letters").c
-    key = c.handler, c.error, c.location
-    ends = sa.func.min(c.dead_letter).label("oldest"), sa.func.max(c.dead_letter).label("newest")
-    groups = sa.select(*key, sa.func.count().label("size"), *ends).group_by(*key).subquery("groups")
-    g, oldest, newest = groups.c, dead_letter.alias("oldest"), dead_letter.alias("newest")
+        matches = matches.order_by(dead.dead_letter.desc()).limit(most)
+    matched = matches.subquery("matches").c
+    details = latest(ERROR, matched).label("error"), latest(attempt.c.location, matched).label("location")
+    detailed = sa.select(matched.dead_letter, matched.handler, *details).subquery("letters").c
+    key = detailed.handler, detailed.error, detailed.location
+    bounds = sa.func.min(detailed.dead_letter).label("oldest"), sa.func.max(detailed.dead_letter).label("newest")
+    groups = sa.select(*key, sa.func.count().label("size"), *bounds).group_by(*key).subquery("groups")
+    grouped, oldest, newest = groups.c, dead_letter.alias("oldest"), dead_letter.alias("newest")
     example = sa.select(delivery.c.delivery_id).where(delivery.c.seq == newest.c.seq).scalar_subquery()
     message = latest(attempt.c.message, newest.c)
     statement = (
-        sa.select(g.handler, g.error, g.location, g.size, oldest.c.died_at, newest.c.died_at, example, message)
-        .join_from(groups, oldest, oldest.c.dead_letter == g.oldest)
-        .join(newest, newest.c.dead_letter == g.newest)
-        .order_by(g.size.desc(), g.newest.desc())
+        sa.select(
+            grouped.handler,
+            grouped.error,
+            grouped.location,
+            grouped.size,
+            oldest.c.died_at,
+            newest.c.died_at,
+            example,
+            message,
+        )
+        .join_from(groups, oldest, oldest.c.dead_letter == grouped.oldest)
+        .join(newest, newest.c.dead_letter == grouped.newest)
+        .order_by(grouped.size.desc(), grouped.newest.desc())
     )
     return [
-        ErrorGroup(handler, error, location, count, first, last, to_text("dlv", bytes(raw)), text)
-        for handler, error, location, count, first, last, raw, text in tx.rows(*compiled(tx, statement))
+        ErrorGroup(handler, error, location, count, first_at, last_at, to_text("dlv", bytes(raw_id)), text)
+        for handler, error, location, count, first_at, last_at, raw_id, text in tx.rows(*compiled(tx, statement))
     ]

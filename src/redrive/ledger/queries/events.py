@@ -14,7 +14,7 @@ from redrive.ledger.queries.filters import HIGHEST, DeliveryFilter, between, equ
 from redrive.ledger.queries.schema import compiled, delivery, event, identity, state
 from redrive.ledger.tx import Tx
 
-_PAGE: Final = 500
+_PAGE_SIZE: Final = 500
 _CORRECTION: Final = "redrive/corrected/"
 """Key prefix of a corrected event, which is meant for one destination only."""
 
@@ -34,26 +34,28 @@ def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> 
     """Yield a tenant's events that match the filters for type, key and time, newest first."""
     e, d = event.c, delivery.c
     disposition = sa.select(state.c.disposition).where(state.c.seq == d.seq).correlate(delivery).scalar_subquery()
-    sent = sa.select(sa.func.count()).where(
+    sent_count = sa.select(sa.func.count()).where(
         d.event_seq == e.event_seq,
         unindexed(tx, d.destination) == destination,
         disposition != int(Disposition.CANCELLED),
     )
     columns = (e.event_seq, e.event_id, e.event_type, e.accepted_at, e.purged_at)
-    matching = sa.select(*columns, sent.correlate(event).scalar_subquery()).where(
+    query = sa.select(*columns, sent_count.correlate(event).scalar_subquery()).where(
         e.tenant == tenant,
         sa.func.substr(e.event_key, 1, len(_CORRECTION)) != _CORRECTION,
         *equal(e, filters, ("event_key",)),
         *of_types(tx, e.event_type, filters),
         *between(e.accepted_at, filters.since, filters.until),
     )
-    matching = matching.order_by(e.event_seq.desc()).limit(_PAGE)
+    query = query.order_by(e.event_seq.desc()).limit(_PAGE_SIZE)
     low, high = keys_between(tx, e.event_seq, e.accepted_at, filters.since, filters.until)
-    while rows := tx.rows(*compiled(tx, matching.where(*between(e.event_seq, low, HIGHEST if high is None else high)))):
+    while rows := tx.rows(*compiled(tx, query.where(*between(e.event_seq, low, HIGHEST if high is None else high)))):
         ids = [webhook_delivery_id(tenant, bytes(row[1]), destination) for row in rows]
-        known = sa.select(identity.c.delivery_id, identity.c.purged_at).where(identity.c.delivery_id.in_(ids))
-        purged = {bytes(raw) for raw, purged_at in tx.rows(*compiled(tx, known)) if purged_at is not None}
-        for delivery_id, (_, raw, event_type, accepted_at, purged_at, count) in zip(ids, rows, strict=True):
-            was_sent = count > 0 or delivery_id in purged
-            yield MatchingEvent(to_text("evt", bytes(raw)), event_type, accepted_at, purged_at is not None, was_sent)
+        identity_query = sa.select(identity.c.delivery_id, identity.c.purged_at).where(identity.c.delivery_id.in_(ids))
+        purged_ids = {
+            bytes(raw_id) for raw_id, purged_at in tx.rows(*compiled(tx, identity_query)) if purged_at is not None
+        }
+        for delivery_id, (_, raw_id, event_type, accepted_at, purged_at, count) in zip(ids, rows, strict=True):
+            was_sent = count > 0 or delivery_id in purged_ids
+            yield MatchingEvent(to_text("evt", bytes(raw_id)), event_type, accepted_at, purged_at is not None, was_sent)
         high = rows[-1][0]

@@ -42,9 +42,9 @@ def of_types(tx: Tx, event_type: sa.ColumnElement[Any], filters: DeadLetterFilte
     """Return the clauses for event type filters. Both databases match patterns with ``filter_matches``."""
     clauses: list[Clause] = [] if filters.event_type is None else [event_type == filters.event_type]
     if filters.event_types is not None:
-        known = sa.func if tx.dialect == "sqlite" else getattr(sa.func, getattr(tx, "schema"))  # noqa: B009
-        wanted = (known.filter_matches(text, event_type, type_=sa.Boolean) for text in filters.event_types)
-        clauses.append(sa.or_(sa.false(), *wanted))
+        functions = sa.func if tx.dialect == "sqlite" else getattr(sa.func, getattr(tx, "schema"))  # noqa: B009
+        type_clauses = (functions.filter_matches(text, event_type, type_=sa.Boolean) for text in filters.event_types)
+        clauses.append(sa.or_(sa.false(), *type_clauses))
     return clauses
 
 
@@ -53,25 +53,36 @@ def in_doubt(seq: sa.ColumnElement[Any], *, lost_only: bool = False) -> sa.Colum
 
     With ``lost_only``, match only ``Ambiguity.NO_RESPONSE``.
     """
-    one, later = attempt.alias("one"), attempt.alias("later")
-    ruled_out = exists(later, later.c.seq == one.c.seq, later.c.fence > one.c.fence, _has(later, Flag.RULED_OUT))
-    lost = sa.or_(
-        one.c.outcome == OutcomeKind.UNKNOWN.value, one.c.status.in_(sorted(GATEWAY_STATUSES)), _has(one, TELLING)
+    candidate, later = attempt.alias("one"), attempt.alias("later")
+    ruled_out = exists(
+        later, later.c.seq == candidate.c.seq, later.c.fence > candidate.c.fence, _has_flag(later, Flag.RULED_OUT)
+    )
+    response_lost = sa.or_(
+        candidate.c.outcome == OutcomeKind.UNKNOWN.value,
+        candidate.c.status.in_(sorted(GATEWAY_STATUSES)),
+        _has_flag(candidate, TELLING),
     )
     may_have_acted = sa.or_(
-        lost,
-        sa.and_(one.c.outcome == OutcomeKind.RETRYABLE.value, one.c.category == Category.HANDLER_ERROR.value),
-        one.c.status.in_(sorted(UNSURE_STATUSES - GATEWAY_STATUSES)),
+        response_lost,
+        sa.and_(
+            candidate.c.outcome == OutcomeKind.RETRYABLE.value, candidate.c.category == Category.HANDLER_ERROR.value
+        ),
+        candidate.c.status.in_(sorted(UNSURE_STATUSES - GATEWAY_STATUSES)),
     )
     d, declared = schema.delivery.alias("owner"), schema.idempotent_handler
-    handler = sa.select(d.c.handler).where(d.c.seq == one.c.seq).correlate_except(d).scalar_subquery()
+    handler = sa.select(d.c.handler).where(d.c.seq == candidate.c.seq).correlate_except(d).scalar_subquery()
     idempotent = exists(
-        declared, one.c.status.is_(None), declared.c.first_worker <= one.c.worker, declared.c.handler == handler
+        declared,
+        candidate.c.status.is_(None),
+        declared.c.first_worker <= candidate.c.worker,
+        declared.c.handler == handler,
     )
-    attempts = _one(one, one.c.seq == seq, lost if lost_only else may_have_acted, ~ruled_out, ~idempotent)
-    imported = _one(transition, transition.c.seq == seq, transition.c.kind == IMPORTED)
-    doubts = attempts if lost_only else sa.union_all(attempts, imported)
-    return sa.and_(doubts.exists(), *(~success.exists() for success in _successes(seq)))
+    attempts = _select_one(
+        candidate, candidate.c.seq == seq, response_lost if lost_only else may_have_acted, ~ruled_out, ~idempotent
+    )
+    imported = _select_one(transition, transition.c.seq == seq, transition.c.kind == IMPORTED)
+    evidence = attempts if lost_only else sa.union_all(attempts, imported)
+    return sa.and_(evidence.exists(), *(~success.exists() for success in _success_subqueries(seq)))
 
 
 def took_effect(seq: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
@@ -79,38 +90,38 @@ def took_effect(seq: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
 
     This uses one EXISTS over a UNION ALL. Given two joined by OR, PostgreSQL may evaluate each for the whole table.
     """
-    return sa.union_all(*_successes(seq)).exists()
+    return sa.union_all(*_success_subqueries(seq)).exists()
 
 
-def _successes(seq: sa.ColumnElement[Any]) -> tuple[Select, Select]:
+def _success_subqueries(seq: sa.ColumnElement[Any]) -> tuple[Select, Select]:
     """Build the subqueries for a delivery's successful attempt and for a success reported later."""
     success = attempt.alias("success")
     return (
-        _one(success, success.c.seq == seq, success.c.outcome.in_([kind.value for kind in SUCCESS])),
-        _one(transition, transition.c.seq == seq, transition.c.kind.in_(REPORTS)),
+        _select_one(success, success.c.seq == seq, success.c.outcome.in_([kind.value for kind in SUCCESS])),
+        _select_one(transition, transition.c.seq == seq, transition.c.kind.in_(REPORTS)),
     )
 
 
 def brought_back(redrive_id: str, seq: sa.ColumnElement[int], *clauses: Clause) -> Clause:
     """Build a condition that a replay requeued the delivery in a generation matching ``clauses``, or created it."""
     g, r = schema.generation, schema.redrive
-    number = sa.select(r.c.redrive).where(r.c.redrive_id == redrive_id).scalar_subquery()
+    replay_number = sa.select(r.c.redrive).where(r.c.redrive_id == redrive_id).scalar_subquery()
     t = transition.c
-    created = _one(transition, t.seq == seq, t.kind == RESEND, t.category == redrive_id)
-    return sa.union_all(_one(g, g.c.seq == seq, g.c.redrive_item == number, *clauses), created).exists()
+    created = _select_one(transition, t.seq == seq, t.kind == RESEND, t.category == redrive_id)
+    return sa.union_all(_select_one(g, g.c.seq == seq, g.c.redrive_item == replay_number, *clauses), created).exists()
 
 
-def _has(table: Any, flag: Flag) -> sa.ColumnElement[bool]:
-    found: sa.ColumnElement[bool] = table.c.flags.op("&")(int(flag)) != 0
-    return found
+def _has_flag(table: Any, flag: Flag) -> sa.ColumnElement[bool]:
+    condition: sa.ColumnElement[bool] = table.c.flags.op("&")(int(flag)) != 0
+    return condition
 
 
 def exists(table: Any, *clauses: sa.ColumnElement[bool]) -> sa.ColumnElement[bool]:
     """Build a condition that ``table`` has a matching row. Other tables in ``clauses`` refer to the outer query."""
-    return _one(table, *clauses).exists()
+    return _select_one(table, *clauses).exists()
 
 
-def _one(table: Any, *clauses: sa.ColumnElement[bool]) -> Select:
+def _select_one(table: Any, *clauses: sa.ColumnElement[bool]) -> Select:
     return sa.select(sa.literal(1)).select_from(table).where(*clauses).correlate_except(table)
 
 
@@ -144,29 +155,29 @@ def latest(value: sa.ColumnElement[Any], owner: Any) -> sa.ScalarSelect[Any]:
 
     ``owner`` has the columns ``seq`` and ``generation``. Attempts of later generations are ignored.
     """
-    a = attempt.c
-    attempts = sa.select(value).where(a.seq == owner.seq, a.generation <= owner.generation)
-    return attempts.order_by(a.fence.desc()).limit(1).correlate_except(attempt).scalar_subquery()
+    columns = attempt.c
+    attempts = sa.select(value).where(columns.seq == owner.seq, columns.generation <= owner.generation)
+    return attempts.order_by(columns.fence.desc()).limit(1).correlate_except(attempt).scalar_subquery()
 
 
 def failed_with(owner: Any, filters: DeadLetterFilter | DeliveryFilter) -> list[Clause]:
     """Return the clauses for ``error``, ``location`` and ``response_lost``. See :func:`latest` for ``owner``."""
     clauses: list[Clause] = []
     if filters.response_lost is not None:
-        lost = in_doubt(owner.seq, lost_only=True)
-        clauses.append(lost if filters.response_lost else ~lost)
-    last: list[Clause] = []
+        response_lost = in_doubt(owner.seq, lost_only=True)
+        clauses.append(response_lost if filters.response_lost else ~response_lost)
+    last_attempt_clauses: list[Clause] = []
     if filters.error is not None:
-        last.append(sa.func.coalesce(ERROR, ABSENT) == filters.error)
+        last_attempt_clauses.append(sa.func.coalesce(ERROR, ABSENT) == filters.error)
     if filters.location == ABSENT:
-        last.append(attempt.c.location.is_(None))
+        last_attempt_clauses.append(attempt.c.location.is_(None))
     elif filters.location is not None:
         # Include the separator, so that line 4 does not match line 42.
         prefix = filters.location + (" " if ":" in filters.location else ":")
-        last.append(sa.func.substr(attempt.c.location + " ", 1, len(prefix)) == prefix)
-    if last:
+        last_attempt_clauses.append(sa.func.substr(attempt.c.location + " ", 1, len(prefix)) == prefix)
+    if last_attempt_clauses:
         unattempted = sa.true() if {filters.error, filters.location} <= {None, ABSENT} else sa.false()
-        clauses.append(sa.func.coalesce(latest(sa.and_(*last), owner), unattempted))
+        clauses.append(sa.func.coalesce(latest(sa.and_(*last_attempt_clauses), owner), unattempted))
     return clauses
 
 
@@ -176,9 +187,9 @@ def walk(columns: Sequence[sa.ColumnElement[Any]], values: Sequence[str], low: i
     With row comparisons instead of equalities, only the index on ``columns`` can give PostgreSQL the sort order.
     """
     row = sa.tuple_(*columns)
-    least = sa.tuple_(*map(sa.literal, values), sa.literal(-1 if low is None else low))
-    most = sa.tuple_(*map(sa.literal, values), sa.literal(HIGHEST if high is None else high))
-    return sa.and_(row >= least, row < most)
+    lower_bound = sa.tuple_(*map(sa.literal, values), sa.literal(-1 if low is None else low))
+    upper_bound = sa.tuple_(*map(sa.literal, values), sa.literal(HIGHEST if high is None else high))
+    return sa.and_(row >= lower_bound, row < upper_bound)
 
 
 def keys_between(
@@ -198,13 +209,13 @@ def keys_between(
     """
     if since is None and until is None:
         return None, None
-    apart = _ORDER_SKEW_US if tx.dialect == "postgres" else 0
-    apart = -apart if certain else apart
-    a = schema.audit.c
-    repaired = sa.select(a.audit).where(a.target == CLOCK, a.action == CLOCK_REPAIRED).limit(1)
-    if tx.rows(*compiled(tx, repaired)):  # a PostgreSQL ledger can inherit a repair from SQLite
+    skew_us = _ORDER_SKEW_US if tx.dialect == "postgres" else 0
+    skew_us = -skew_us if certain else skew_us
+    audit = schema.audit.c
+    repair_query = sa.select(audit.audit).where(audit.target == CLOCK, audit.action == CLOCK_REPAIRED).limit(1)
+    if tx.rows(*compiled(tx, repair_query)):  # a PostgreSQL ledger can inherit a repair from SQLite
         return None, None
-    low, high = (tx.rows(*compiled(tx, sa.select(end(key))))[0][0] for end in (sa.func.min, sa.func.max))
+    low, high = (tx.rows(*compiled(tx, sa.select(aggregate(key))))[0][0] for aggregate in (sa.func.min, sa.func.max))
     if low is None:
         return None, None
     probe = sa.select(key, time).where(key >= 0).order_by(key).limit(1)
@@ -215,14 +226,14 @@ def keys_between(
         lower, upper = int(low), int(high) + 1
         while lower < upper:
             middle = (lower + upper) // 2
-            found: Row = tx.rows(text, (middle, *values[1:]))[0]
-            if found[1] >= instant:
+            row: Row = tx.rows(text, (middle, *values[1:]))[0]
+            if row[1] >= instant:
                 upper = middle
             else:
-                lower = found[0] + 1
+                lower = row[0] + 1
         return lower
 
     return (
-        None if since is None else first_at(since - apart),
-        None if until is None else first_at(until + apart),
+        None if since is None else first_at(since - skew_us),
+        None if until is None else first_at(until + skew_us),
     )

@@ -13,8 +13,8 @@ from typing import Final
 
 DELIVERIES: Final = b"d"
 DEAD_LETTERS: Final = b"x"
-_NUMBER: Final = 8
-_CHECK: Final = 7
+_NUMBER_BYTES: Final = 8
+_CHECKSUM_BYTES: Final = 7
 """Length of the checksum in bytes. It follows the row number."""
 
 
@@ -24,6 +24,6 @@ def read(kind: bytes, after: str | None) -> str | int | None:
         raw = base64.b64decode((after or "").encode("ascii"), altchars=b"-_", validate=True)
     except (UnicodeEncodeError, binascii.Error):
         return after
-    number, check = raw[:_NUMBER], raw[_NUMBER:]
-    known = hashlib.sha256(b"redrive cursor 1 " + kind + number).digest()[:_CHECK]
-    return int.from_bytes(number, "big") if check == known else after
+    number, checksum = raw[:_NUMBER_BYTES], raw[_NUMBER_BYTES:]
+    expected = hashlib.sha256(b"redrive cursor 1 " + kind + number).digest()[:_CHECKSUM_BYTES]
+    return int.from_bytes(number, "big") if checksum == expected else after

@@ -21,9 +21,11 @@ def describe_parent(tx: Tx, seq: int, *, all_tenants: bool) -> tuple[str, dict[s
     handlers = [row[1] for row in takewhile(lambda row: all_tenants or row[2] == tenant, ancestors)]
     if parent is None or not (handlers or all_tenants):
         return "", {}
-    parent_id, repeats = to_text("dlv", bytes(parent)), handlers.count(handler)
+    parent_id, repeat_count = to_text("dlv", bytes(parent)), handlers.count(handler)
     text = f"; enqueued by job {parent_id}" + (f" ({handlers[0]})" if handlers else "")
-    if repeats:
-        least = "at least " if len(handlers) == MAX_ANCESTORS else ""
-        text += f"; {handler} has re-enqueued itself {least}{'once' if repeats == 1 else f'{repeats} times'}"
-    return text, {"parent_delivery": parent_id, "re_enqueues": repeats}
+    if repeat_count:
+        qualifier = "at least " if len(handlers) == MAX_ANCESTORS else ""
+        text += (
+            f"; {handler} has re-enqueued itself {qualifier}{'once' if repeat_count == 1 else f'{repeat_count} times'}"
+        )
+    return text, {"parent_delivery": parent_id, "re_enqueues": repeat_count}

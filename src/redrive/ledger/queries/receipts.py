@@ -16,7 +16,7 @@ from redrive.domain.effect import EffectVerdict
 from redrive.domain.identity import from_text, webhook_delivery_id
 from redrive.ledger.queries import ambiguity
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
 
@@ -32,7 +32,7 @@ class _Address(NamedTuple):
     resource: tuple[str, str]
 
 
-def _address(url: str) -> _Address:
+def _parse_address(url: str) -> _Address:
     parts = urlsplit(url)
     host = (parts.hostname or "").removesuffix(".").encode("idna")
     port = None if parts.port == _DEFAULT_PORTS[parts.scheme] else parts.port
@@ -76,18 +76,20 @@ class Receipts:
 
     def __init__(self, tx: Tx, destination: DestinationRow) -> None:
         self._tx = tx
-        address = _address(destination.url)
+        address = _parse_address(destination.url)
         earlier_urls: defaultdict[str, list[tuple[int, bool]]] = defaultdict(list)
-        for destination_id, at, before in tx.rows(sql("resend_url_changes"), (destination.tenant,)):
-            if url := json.loads(before).get("url"):
-                earlier_urls[destination_id].append((at, _address(url).server == address.server))
+        for destination_id, at, old_settings in tx.rows(sql("resend_url_changes"), (destination.tenant,)):
+            if url := json.loads(old_settings).get("url"):
+                earlier_urls[destination_id].append((at, _parse_address(url).server == address.server))
         siblings = (
-            _Sibling(row, _address(row.url) == address, earlier_urls[row.destination_id])
-            for row in registry.listed(tx, destination.tenant)
+            _Sibling(row, _parse_address(row.url) == address, earlier_urls[row.destination_id])
+            for row in destinations.listed(tx, destination.tenant)
             if row.destination_id != destination.destination_id
         )
         self._siblings = [
-            sibling for sibling in siblings if sibling.has_same_url or any(same for _, same in sibling.earlier_urls)
+            sibling
+            for sibling in siblings
+            if sibling.has_same_url or any(same_server for _, same_server in sibling.earlier_urls)
         ]
 
     def verdict(self, event: str) -> EffectVerdict:
@@ -95,8 +97,8 @@ class Receipts:
         event_id, verdicts = from_text("evt", event), set[EffectVerdict]()
         for sibling in self._siblings:
             tenant, destination_id = sibling.row.tenant, sibling.row.destination_id
-            published = webhook_delivery_id(tenant, event_id, destination_id)
-            deliveries = self._tx.rows(sql("resend_receipts"), (event_id, destination_id, published))
+            delivery_id = webhook_delivery_id(tenant, event_id, destination_id)
+            deliveries = self._tx.rows(sql("resend_receipts"), (event_id, destination_id, delivery_id))
             verdicts.update(sibling.verdict(self._tx, *delivery) for delivery in deliveries)
         return next(
             (verdict for verdict in (EffectVerdict.APPLIED, EffectVerdict.IN_DOUBT) if verdict in verdicts),

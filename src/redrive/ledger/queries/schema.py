@@ -80,6 +80,6 @@ def compiled(tx: Tx, statement: sa.ClauseElement) -> tuple[str, Params]:
     if tx.dialect == "postgres":
         schema = {None: getattr(tx, "schema")}  # noqa: B009 - only PostgreSQL's has one
         options = {"dialect": _POSTGRES, "schema_translate_map": schema, "render_schema_translate": True}
-    made = cast("SQLCompiler", statement.compile(**options, compile_kwargs={"render_postcompile": True}))
-    values = made.params
-    return str(made), [values[name] for name in made.positiontup or ()]
+    compiler = cast("SQLCompiler", statement.compile(**options, compile_kwargs={"render_postcompile": True}))
+    values = compiler.params
+    return str(compiler), [values[name] for name in compiler.positiontup or ()]

@@ -95,7 +95,7 @@ def search_deliveries(
     Raises :class:`~redrive.errors.InvalidInput` for an invalid cursor or a limit outside 1 to 1,000.
     """
     steady(tx)
-    statement = delivery_statement(tx, filters, _delivery(tx, after), _limit(limit))
+    statement = delivery_statement(tx, filters, _parse_delivery_cursor(tx, after), _check_limit(limit))
     rows = tx.rows(*compiled(tx, statement)) if statement is not None else []
     items = judged(tx, [(row[0], DeliveryView.from_row(row[1:])) for row in rows[:limit]])
     return Page(items, items[-1].id if len(rows) > limit else None)
@@ -104,52 +104,57 @@ def search_deliveries(
 def glance_deliveries(tx: Tx, filters: DeliveryFilter, after: str | None, limit: int, most: int) -> Page[DeliveryView]:
     """Search only the next ``most`` deliveries. ``Page.next`` can be set even if the page is short or empty."""
     steady(tx)
-    statement, low = bounded_statement(tx, filters, _delivery(tx, after), _limit(limit), most)
+    statement, low = bounded_statement(tx, filters, _parse_delivery_cursor(tx, after), _check_limit(limit), most)
     rows = tx.rows(*compiled(tx, statement)) if statement is not None else []
     items = judged(tx, [(row[0], DeliveryView.from_row(row[1:])) for row in rows[:limit]])
     if len(rows) > limit or low is None:
         return Page(items, items[-1].id if len(rows) > limit else None)
-    edge = sa.select(delivery.c.delivery_id).where(delivery.c.seq == low)
-    return Page(items, to_text("dlv", bytes(tx.rows(*compiled(tx, edge))[0][0])))
+    boundary_query = sa.select(delivery.c.delivery_id).where(delivery.c.seq == low)
+    return Page(items, to_text("dlv", bytes(tx.rows(*compiled(tx, boundary_query))[0][0])))
 
 
 def glance_dead(tx: Tx, filters: DeadLetterFilter, after: str | None, limit: int, most: int) -> Page[DeadLetterView]:
     """Search only the next ``most`` dead letters. ``Page.next`` can be set even if the page is short or empty."""
     steady(tx)
-    x, before = dead_letter.c, _letter(tx, after)
-    low = _lowest(tx, before, most)
-    statement = dead_statement(tx, filters, before, _limit(limit))
-    rows = tx.rows(*compiled(tx, statement if low is None else statement.where(x.dead_letter >= low)))
-    letters = judged(tx, [(row[-1], DeadLetterView.from_row(row[:-1])) for row in rows[:limit]])
+    dead, before = dead_letter.c, _parse_dead_cursor(tx, after)
+    low = _scan_boundary(tx, before, most)
+    statement = dead_statement(tx, filters, before, _check_limit(limit))
+    rows = tx.rows(*compiled(tx, statement if low is None else statement.where(dead.dead_letter >= low)))
+    dead_letters = judged(tx, [(row[-1], DeadLetterView.from_row(row[:-1])) for row in rows[:limit]])
     if len(rows) > limit or low is None:
         return Page(
-            letters, _letter_cursor(letters[-1].delivery, letters[-1].generation) if len(rows) > limit else None
+            dead_letters,
+            _dead_cursor(dead_letters[-1].delivery, dead_letters[-1].generation) if len(rows) > limit else None,
         )
-    named = sa.select(delivery.c.delivery_id, x.generation).where(delivery.c.seq == x.seq, x.dead_letter == low)
-    ((raw, number),) = tx.rows(*compiled(tx, named))
-    return Page(letters, _letter_cursor(to_text("dlv", bytes(raw)), number))
+    boundary_query = sa.select(delivery.c.delivery_id, dead.generation).where(
+        delivery.c.seq == dead.seq, dead.dead_letter == low
+    )
+    ((raw_id, number),) = tx.rows(*compiled(tx, boundary_query))
+    return Page(dead_letters, _dead_cursor(to_text("dlv", bytes(raw_id)), number))
 
 
-def _lowest(tx: Tx, before: int | None, most: int) -> int | None:
-    """Return the dead letter number at which a newest-first scan of ``most`` rows stops, or None if none are older."""
-    x = dead_letter.c
-    below = [] if before is None else [x.dead_letter < before]
-    last = sa.select(x.dead_letter).where(*below).order_by(x.dead_letter.desc()).offset(most - 1).limit(2)
-    found = tx.rows(*compiled(tx, last))
-    return found[0][0] if len(found) == 2 else None
+def _scan_boundary(tx: Tx, before: int | None, max_rows: int) -> int | None:
+    """Return the dead letter number at which a newest-first scan of ``max_rows`` rows stops, or None if none are older."""
+    dead = dead_letter.c
+    clauses = [] if before is None else [dead.dead_letter < before]
+    boundary_query = (
+        sa.select(dead.dead_letter).where(*clauses).order_by(dead.dead_letter.desc()).offset(max_rows - 1).limit(2)
+    )
+    rows = tx.rows(*compiled(tx, boundary_query))
+    return rows[0][0] if len(rows) == 2 else None
 
 
 def glance_count(tx: Tx, filters: DeadLetterFilter, most: int) -> Count:
     """Count matching dead letters up to ``most``. Filters that read attempts check only the newest ``most`` matches."""
     steady(tx)
-    chosen = replace(filters, ambiguous=None, response_lost=None, error=None, location=None)
-    some = select_dead(tx, chosen, dead_letter.c.seq, dead_letter.c.generation)
-    if chosen == filters:
-        count = tx.rows(*compiled(tx, sa.select(sa.func.count()).select_from(some.limit(most + 1).subquery())))[0][0]
+    cheap_filters = replace(filters, ambiguous=None, response_lost=None, error=None, location=None)
+    query = select_dead(tx, cheap_filters, dead_letter.c.seq, dead_letter.c.generation)
+    if cheap_filters == filters:
+        count = tx.rows(*compiled(tx, sa.select(sa.func.count()).select_from(query.limit(most + 1).subquery())))[0][0]
         return Count(min(count, most), count > most)
-    newest = some.order_by(dead_letter.c.dead_letter.desc()).limit(most + 1).subquery("newest")
-    matching = sa.func.sum(sa.case((sa.and_(*_attempt_clauses(newest.c, filters)), 1), else_=0))
-    count, matches = tx.rows(*compiled(tx, sa.select(sa.func.count(), matching).select_from(newest)))[0]
+    newest = query.order_by(dead_letter.c.dead_letter.desc()).limit(most + 1).subquery("newest")
+    match_count = sa.func.sum(sa.case((sa.and_(*_attempt_clauses(newest.c, filters)), 1), else_=0))
+    count, matches = tx.rows(*compiled(tx, sa.select(sa.func.count(), match_count).select_from(newest)))[0]
     return Count(int(matches or 0), count > most)
 
 
@@ -157,8 +162,8 @@ def search_dead(
     tx: Tx, filters: DeadLetterFilter, after: str | int | None = None, limit: int = 50
 ) -> Page[DeadLetterView]:
     """Return a page of matching dead letters, newest first. Paginates like :func:`search_deliveries`."""
-    found, following = numbered_dead(tx, filters, after, limit)
-    return Page([letter for _, letter in found], following)
+    pairs, next_cursor = numbered_dead(tx, filters, after, limit)
+    return Page([view for _, view in pairs], next_cursor)
 
 
 def numbered_dead(
@@ -166,11 +171,11 @@ def numbered_dead(
 ) -> tuple[list[tuple[int, DeadLetterView]], str | None]:
     """Return a page of (delivery seq, dead letter) pairs and the cursor for the next page."""
     steady(tx)
-    rows = tx.rows(*compiled(tx, dead_statement(tx, filters, _letter(tx, after), _limit(limit))))
+    rows = tx.rows(*compiled(tx, dead_statement(tx, filters, _parse_dead_cursor(tx, after), _check_limit(limit))))
     seqs = [row[-1] for row in rows[:limit]]
-    letters = judged(tx, [(row[-1], DeadLetterView.from_row(row[:-1])) for row in rows[:limit]])
-    following = _letter_cursor(letters[-1].delivery, letters[-1].generation) if len(rows) > limit else None
-    return list(zip(seqs, letters, strict=True)), following
+    dead_letters = judged(tx, [(row[-1], DeadLetterView.from_row(row[:-1])) for row in rows[:limit]])
+    next_cursor = _dead_cursor(dead_letters[-1].delivery, dead_letters[-1].generation) if len(rows) > limit else None
+    return list(zip(seqs, dead_letters, strict=True)), next_cursor
 
 
 def count_dead(tx: Tx, filters: DeadLetterFilter, *, applied: bool = False) -> list[DeadLetterCount]:
@@ -181,13 +186,13 @@ def count_dead(tx: Tx, filters: DeadLetterFilter, *, applied: bool = False) -> l
     steady(tx)
     rows = tx.rows(*compiled(tx, count_statement(tx, filters, applied=applied)))
     counts = [DeadLetterCount(*row) for row in rows]
-    return sorted(counts, key=lambda c: (-c.count, c.destination, c.cause, c.category))
+    return sorted(counts, key=lambda group: (-group.count, group.destination, group.cause, group.category))
 
 
 def search_audit(tx: Tx, filters: AuditFilter, after: str | None = None, limit: int = 50) -> Page[AuditEntry]:
     """Return a page of matching audit entries, newest first. Paginates like :func:`search_deliveries`."""
     steady(tx)
-    rows = tx.rows(*compiled(tx, audit_statement(tx, filters, _entry(after), _limit(limit))))
+    rows = tx.rows(*compiled(tx, audit_statement(tx, filters, _parse_audit_cursor(after), _check_limit(limit))))
     items = [AuditEntry.from_row(row) for row in rows[:limit]]
     return Page(items, str(rows[limit - 1][0]) if len(rows) > limit else None)
 
@@ -199,7 +204,7 @@ def next_audit(tx: Tx, filters: AuditFilter, after: int, limit: int) -> list[Aud
     return [AuditEntry.from_row(row) for row in tx.rows(*compiled(tx, statement))]
 
 
-def _limit(limit: int) -> int:
+def _check_limit(limit: int) -> int:
     if isinstance(limit, bool) or not isinstance(limit, int) or not 1 <= limit <= MAX_PAGE:
         raise InvalidInput(f"limit must be 1 to {MAX_PAGE}", param="limit")
     return limit
@@ -211,7 +216,7 @@ def _limit(limit: int) -> int:
 # the total volume to a user who is restricted to some tenants.
 
 
-def _delivery(tx: Tx, after: str | int | None) -> int | None:
+def _parse_delivery_cursor(tx: Tx, after: str | int | None) -> int | None:
     """Resolve a delivery cursor to a seq."""
     if after is None or isinstance(after, int):
         return after
@@ -225,27 +230,27 @@ def _delivery(tx: Tx, after: str | int | None) -> int | None:
     return int(rows[0][0])
 
 
-def _letter_cursor(delivery_id: str, number: int) -> str:
+def _dead_cursor(delivery_id: str, generation_number: int) -> str:
     """Build a dead letter's cursor from its delivery ID and generation, which identify it uniquely."""
-    return f"{delivery_id}.{number}"
+    return f"{delivery_id}.{generation_number}"
 
 
-def _letter(tx: Tx, after: str | int | None) -> int | None:
+def _parse_dead_cursor(tx: Tx, after: str | int | None) -> int | None:
     """Resolve a dead letter cursor to a dead letter number."""
     if after is None or isinstance(after, int):
         return after
-    named, _, number = after.partition(".")
-    x, seq = dead_letter.c, _delivery(tx, named)
+    delivery_id, _, number = after.partition(".")
+    dead, seq = dead_letter.c, _parse_delivery_cursor(tx, delivery_id)
     if not _is_number(number):
         raise _invalid_cursor()
-    found = sa.select(x.dead_letter).where(x.seq == seq, x.generation == int(number))
-    rows = tx.rows(*compiled(tx, found))
+    query = sa.select(dead.dead_letter).where(dead.seq == seq, dead.generation == int(number))
+    rows = tx.rows(*compiled(tx, query))
     if not rows:
         raise _invalid_cursor()
     return int(rows[0][0])
 
 
-def _entry(after: str | None) -> int | None:
+def _parse_audit_cursor(after: str | None) -> int | None:
     """Parse an audit cursor. It is a plain entry number, which readers of the audit log can see anyway."""
     if after is None:
         return None
@@ -267,69 +272,87 @@ def _invalid_cursor() -> InvalidInput:
 
 def _dead_clauses(tx: Tx, filters: DeadLetterFilter, *, counted: bool = False) -> list[Clause]:
     """Build the predicate shared by dead letter lists and counts."""
-    c = dead_letter.c
-    clauses = equal(c, filters, ("tenant", "scope", "destination", "handler", "cause", "category", "generation"))
+    dead = dead_letter.c
+    clauses = equal(dead, filters, ("tenant", "scope", "destination", "handler", "cause", "category", "generation"))
     if filters.deliveries is not None:
-        wanted = sa.bindparam("seqs", seqs(tx, filters.deliveries), sa.Integer, expanding=True, literal_execute=True)
-        clauses.append(c.seq.in_(wanted))
+        seq_param = sa.bindparam("seqs", seqs(tx, filters.deliveries), sa.Integer, expanding=True, literal_execute=True)
+        clauses.append(dead.seq.in_(seq_param))
     d = delivery.c
-    own = equal(d, filters, ("key",)) + between(d.first_queued_at, filters.accepted_since, filters.accepted_until)
+    delivery_clauses = equal(d, filters, ("key",)) + between(
+        d.first_queued_at, filters.accepted_since, filters.accepted_until
+    )
     if filters.event_key is not None:
-        own.append(exists(event, event.c.event_seq == d.event_seq, event.c.event_key == filters.event_key))
-    if own:
-        clauses.append(exists(delivery, d.seq == c.seq, *own))
+        delivery_clauses.append(exists(event, event.c.event_seq == d.event_seq, event.c.event_key == filters.event_key))
+    if delivery_clauses:
+        clauses.append(exists(delivery, d.seq == dead.seq, *delivery_clauses))
     if filters.status is not None:
-        a = attempt.c
-        last = (a.seq == c.seq, a.generation == c.generation, a.ended_at == c.last_at, a.status == filters.status)
-        clauses.append(sa.exists().where(*last))
-    clauses += _attempt_clauses(c, filters)
+        attempts = attempt.c
+        last_attempt_clauses = (
+            attempts.seq == dead.seq,
+            attempts.generation == dead.generation,
+            attempts.ended_at == dead.last_at,
+            attempts.status == filters.status,
+        )
+        clauses.append(sa.exists().where(*last_attempt_clauses))
+    clauses += _attempt_clauses(dead, filters)
     if filters.redrive is not None:
-        clauses.append(brought_back(filters.redrive, c.seq, generation.c.generation == c.generation))
-        clauses += _since_start(tx, filters.redrive)
+        clauses.append(brought_back(filters.redrive, dead.seq, generation.c.generation == dead.generation))
+        clauses += _since_replay_start(tx, filters.redrive)
     if filters.state is not None:
         # Inlined so that the planner can use the partial indexes on open dead letters.
-        clauses.append(c.state == sa.literal(filters.state.value, literal_execute=True))
-    when, key = overlap((filters.since, filters.until), (filters.dead_since, filters.dead_until)), c.dead_letter
-    keys = keys_between(tx, key, c.died_at, *when)
-    if counted and keys != (None, None) and filters.ambiguous is None:
-        clauses.append(_died_between(tx, when, keys))
+        clauses.append(dead.state == sa.literal(filters.state.value, literal_execute=True))
+    time_range, key = (
+        overlap((filters.since, filters.until), (filters.dead_since, filters.dead_until)),
+        dead.dead_letter,
+    )
+    key_range = keys_between(tx, key, dead.died_at, *time_range)
+    if counted and key_range != (None, None) and filters.ambiguous is None:
+        clauses.append(_dead_lettered_between(tx, time_range, key_range))
     else:
-        clauses += between(c.died_at, *when)
-    return clauses + between(key, *keys)
+        clauses += between(dead.died_at, *time_range)
+    return clauses + between(key, *key_range)
 
 
-def _attempt_clauses(letter: Any, filters: DeadLetterFilter) -> list[Clause]:
+def _attempt_clauses(columns: Any, filters: DeadLetterFilter) -> list[Clause]:
     """Build the conditions that need a lookup of each dead letter's attempts."""
-    clauses = failed_with(letter, filters)
+    clauses = failed_with(columns, filters)
     if filters.ambiguous is not None:
-        doubtful = in_doubt(letter.seq)
-        clauses.append(doubtful if filters.ambiguous else ~doubtful)
+        outcome_unknown = in_doubt(columns.seq)
+        clauses.append(outcome_unknown if filters.ambiguous else ~outcome_unknown)
     return clauses
 
 
-def _since_start(tx: Tx, redrive_id: str) -> list[Clause]:
+def _since_replay_start(tx: Tx, redrive_id: str) -> list[Clause]:
     """Restrict the scan to dead letters created since a replay started. Older ones cannot come from that replay."""
-    x, r = dead_letter.c, redrive.c
-    found = tx.rows(*compiled(tx, sa.select(r.started_at).where(r.redrive_id == redrive_id, r.started_at.is_not(None))))
-    started_at = found[0][0] if found else HIGHEST
-    return between(x.dead_letter, *keys_between(tx, x.dead_letter, x.died_at, started_at, None))
+    dead, replay = dead_letter.c, redrive.c
+    rows = tx.rows(
+        *compiled(
+            tx, sa.select(replay.started_at).where(replay.redrive_id == redrive_id, replay.started_at.is_not(None))
+        )
+    )
+    started_at = rows[0][0] if rows else HIGHEST
+    return between(dead.dead_letter, *keys_between(tx, dead.dead_letter, dead.died_at, started_at, None))
 
 
-def _died_between(tx: Tx, when: tuple[int | None, int | None], keys: tuple[int | None, int | None]) -> Clause:
+def _dead_lettered_between(
+    tx: Tx, time_range: tuple[int | None, int | None], key_range: tuple[int | None, int | None]
+) -> Clause:
     """Build the condition that restricts a dead letter count to a time range.
 
     The index has no timestamps, so rows are matched by number, and times are read only near the ends of the range.
     """
-    x, near = dead_letter.c, dead_letter.alias("near").c
-    low, high = keys_between(tx, x.dead_letter, x.died_at, *when, certain=True)
-    inside = sa.and_(sa.true(), *between(x.dead_letter, low, high))
-    edges = [(keys[0], low), (high, keys[1])]
-    looked_up = (
-        sa.select(near.dead_letter).where(*between(near.dead_letter, *edge), *between(near.died_at, *when))
+    dead, edge_rows = dead_letter.c, dead_letter.alias("near").c
+    low, high = keys_between(tx, dead.dead_letter, dead.died_at, *time_range, certain=True)
+    inside = sa.and_(sa.true(), *between(dead.dead_letter, low, high))
+    edges = [(key_range[0], low), (high, key_range[1])]
+    edge_queries = (
+        sa.select(edge_rows.dead_letter).where(
+            *between(edge_rows.dead_letter, *edge), *between(edge_rows.died_at, *time_range)
+        )
         for edge in edges
         if edge[0] != edge[1]
     )
-    return sa.or_(inside, *map(x.dead_letter.in_, looked_up))
+    return sa.or_(inside, *map(dead.dead_letter.in_, edge_queries))
 
 
 def seqs(tx: Tx, deliveries: Sequence[str]) -> list[int]:
@@ -344,37 +367,37 @@ def seqs(tx: Tx, deliveries: Sequence[str]) -> list[int]:
 
 def known_seqs(tx: Tx, deliveries: Sequence[str]) -> dict[str, int | None]:
     """Map each distinct delivery ID to its seq, or to None if it is unknown."""
-    named = {from_text("dlv", text.strip()): text for text in deliveries}
-    wanted, by_id = list(named), dict[bytes, int]()
-    for first in range(0, len(wanted), MAX_PAGE):
-        some = identity.c.delivery_id.in_(wanted[first : first + MAX_PAGE])
-        rows = tx.rows(*compiled(tx, sa.select(identity.c.delivery_id, identity.c.seq).where(some)))
-        by_id.update((bytes(raw), seq) for raw, seq in rows)
-    return {text: by_id.get(raw) for raw, text in named.items()}
+    text_by_id = {from_text("dlv", text.strip()): text for text in deliveries}
+    raw_ids, by_id = list(text_by_id), dict[bytes, int]()
+    for start in range(0, len(raw_ids), MAX_PAGE):
+        in_batch = identity.c.delivery_id.in_(raw_ids[start : start + MAX_PAGE])
+        rows = tx.rows(*compiled(tx, sa.select(identity.c.delivery_id, identity.c.seq).where(in_batch)))
+        by_id.update((bytes(raw_id), seq) for raw_id, seq in rows)
+    return {text: by_id.get(raw_id) for raw_id, text in text_by_id.items()}
 
 
 def _with_event(tx: Tx, filters: DeadLetterFilter) -> tuple[sa.FromClause, Any, Any]:
     """Join dead letters to their deliveries and events. Return the join, the delivery columns and the event columns."""
-    wanted = of_types(tx, event.c.event_type, filters)
+    type_clauses = of_types(tx, event.c.event_type, filters)
     if tx.dialect == "sqlite":
         root = sa.join(dead_letter, delivery, delivery.c.seq == dead_letter.c.seq)
-        on = sa.and_(event.c.event_seq == delivery.c.event_seq, *wanted)
-        return root.join(event, on, isouter=not wanted), delivery.c, event.c
+        on = sa.and_(event.c.event_seq == delivery.c.event_seq, *type_clauses)
+        return root.join(event, on, isouter=not type_clauses), delivery.c, event.c
     d = beside(delivery, "d", delivery.c.seq == dead_letter.c.seq)
-    e = beside(event, "e", event.c.event_seq == d.c.event_seq, *wanted)
-    joined = sa.join(dead_letter, d, sa.true()).join(e, sa.true(), isouter=not wanted)
+    e = beside(event, "e", event.c.event_seq == d.c.event_seq, *type_clauses)
+    joined = sa.join(dead_letter, d, sa.true()).join(e, sa.true(), isouter=not type_clauses)
     return joined, d.c, e.c
 
 
-def _root(tx: Tx, filters: DeadLetterFilter) -> sa.FromClause:
+def _dead_from_clause(tx: Tx, filters: DeadLetterFilter) -> sa.FromClause:
     """Return the FROM clause for dead letters, joining events only if a filter needs them."""
-    of_any = filters.event_type is None and filters.event_types is None
-    return dead_letter if of_any else _with_event(tx, filters)[0]
+    ignores_event_type = filters.event_type is None and filters.event_types is None
+    return dead_letter if ignores_event_type else _with_event(tx, filters)[0]
 
 
 def select_dead(tx: Tx, filters: DeadLetterFilter, *columns: sa.ColumnElement[Any]) -> Select:
     """Build an unordered query for columns of the matching dead letters."""
-    return sa.select(*columns).select_from(_root(tx, filters)).where(*_dead_clauses(tx, filters))
+    return sa.select(*columns).select_from(_dead_from_clause(tx, filters)).where(*_dead_clauses(tx, filters))
 
 
 def dead_statement(tx: Tx, filters: DeadLetterFilter, before: int | None, limit: int) -> Select:
@@ -396,25 +419,25 @@ def dead_statement(tx: Tx, filters: DeadLetterFilter, before: int | None, limit:
         before = None
     if before is not None:
         statement = statement.where(order[0] < before)
-    return statement.order_by(*(one.desc() for one in order)).limit(limit + 1)
+    return statement.order_by(*(column.desc() for column in order)).limit(limit + 1)
 
 
 def count_statement(tx: Tx, filters: DeadLetterFilter, *, applied: bool = False) -> Select:
     """Build the dead letter count query. Open dead letters can be grouped with an index-only scan."""
-    c = dead_letter.c
-    root = _root(tx, filters)
+    dead = dead_letter.c
+    root = _dead_from_clause(tx, filters)
     groups = (
         sa.select(
-            c.destination,
-            c.cause,
-            c.category,
+            dead.destination,
+            dead.cause,
+            dead.category,
             sa.func.count().label("count"),
-            sa.func.min(c.dead_letter).label("oldest"),
-            sa.func.max(c.dead_letter).label("newest"),
+            sa.func.min(dead.dead_letter).label("oldest"),
+            sa.func.max(dead.dead_letter).label("newest"),
         )
         .select_from(root)
-        .where(*_dead_clauses(tx, filters, counted=True), *([took_effect(c.seq)] if applied else []))
-        .group_by(c.destination, c.cause, c.category)
+        .where(*_dead_clauses(tx, filters, counted=True), *([took_effect(dead.seq)] if applied else []))
+        .group_by(dead.destination, dead.cause, dead.category)
         .subquery("groups")
     )
     oldest, newest = dead_letter.alias("oldest"), dead_letter.alias("newest")
@@ -431,38 +454,52 @@ def audit_statement(
     tx: Tx, filters: AuditFilter, edge: int | None, limit: int, *, oldest_first: bool = False
 ) -> Select:
     """Build the audit search query for entries below ``edge``, or above it with ``oldest_first``."""
-    a = audit.c
-    clauses = equal(a, filters, ("actor", "source"))
+    entry = audit.c
+    clauses = equal(entry, filters, ("actor", "source"))
     if filters.action is not None:
-        clauses.append(sa.or_(a.action == filters.action, a.action.startswith(f"{filters.action}.", autoescape=True)))
+        clauses.append(
+            sa.or_(entry.action == filters.action, entry.action.startswith(f"{filters.action}.", autoescape=True))
+        )
     if filters.target is not None:
-        clauses.append(a.target.in_(_targets(tx, filters.target)))
+        clauses.append(entry.target.in_(_audit_targets(tx, filters.target)))
     if filters.text is not None:
         clauses.append(_mentions(filters.text))
-    clauses += between(a.at, filters.since, filters.until)
-    clauses += between(a.audit, *keys_between(tx, a.audit, a.at, filters.since, filters.until))
+    clauses += between(entry.at, filters.since, filters.until)
+    clauses += between(entry.audit, *keys_between(tx, entry.audit, entry.at, filters.since, filters.until))
     if edge is not None:
-        clauses.append(a.audit > edge if oldest_first else a.audit < edge)
-    columns = (a.audit, a.at, a.actor, a.role, a.source, a.action, a.target, a.reason, a.before, a.after, a.digest)
-    order = a.audit.asc() if oldest_first else a.audit.desc()
+        clauses.append(entry.audit > edge if oldest_first else entry.audit < edge)
+    columns = (
+        entry.audit,
+        entry.at,
+        entry.actor,
+        entry.role,
+        entry.source,
+        entry.action,
+        entry.target,
+        entry.reason,
+        entry.before,
+        entry.after,
+        entry.digest,
+    )
+    order = entry.audit.asc() if oldest_first else entry.audit.desc()
     return sa.select(*columns).where(*clauses).order_by(order).limit(limit if oldest_first else limit + 1)
 
 
-def _targets(tx: Tx, name: str) -> list[str]:
+def _audit_targets(tx: Tx, name: str) -> list[str]:
     """Return all audit targets that a name can refer to. An ID never matches an object that is named after it."""
     if is_id(name):
         return [name, f"{GateKind.DESTINATION.label} {name}"] if name.startswith("dst_") else [name]
-    called = sa.select(destination.c.destination_id).where(destination.c.name == name)
-    names = [name, *(row[0] for row in tx.rows(*compiled(tx, called)))]
+    id_query = sa.select(destination.c.destination_id).where(destination.c.name == name)
+    names = [name, *(row[0] for row in tx.rows(*compiled(tx, id_query)))]
     kinds = [kind.label for kind in GateKind if kind is not GateKind.ALL]
-    return [*names, *(f"{kind} {one}" for one in names for kind in kinds)]
+    return [*names, *(f"{kind} {candidate}" for candidate in names for kind in kinds)]
 
 
 def _mentions(text: str) -> Clause:
-    a, d = audit.c, destination.c
-    named = d.name.icontains(text, autoescape=True)
+    entry, d = audit.c, destination.c
+    name_matches = d.name.icontains(text, autoescape=True)
     return sa.or_(
-        *(column.icontains(text, autoescape=True) for column in (a.actor, a.target, a.reason)),
-        a.target.in_(sa.select(d.destination_id).where(named)),
-        a.target.in_(sa.select(sa.literal("destination ") + d.destination_id).where(named)),
+        *(column.icontains(text, autoescape=True) for column in (entry.actor, entry.target, entry.reason)),
+        entry.target.in_(sa.select(d.destination_id).where(name_matches)),
+        entry.target.in_(sa.select(sa.literal("destination ") + d.destination_id).where(name_matches)),
     )

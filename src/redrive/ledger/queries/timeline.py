@@ -72,10 +72,10 @@ def show(tx: Tx, seq: int) -> DeliveryView:
 
 def attempts(tx: Tx, seq: int) -> list[AttemptView]:
     """Return a delivery's completed attempts from all generations, oldest first."""
-    named = tx.rows(sql("delivery_named"), (seq,))
-    if not named:
+    id_rows = tx.rows(sql("delivery_named"), (seq,))
+    if not id_rows:
         show(tx, seq)  # raises NotFound
-    return [AttemptView.from_row(named[0][0], row) for row in tx.rows(sql("attempts"), (seq,))]
+    return [AttemptView.from_row(id_rows[0][0], row) for row in tx.rows(sql("attempts"), (seq,))]
 
 
 def timeline(tx: Tx, seq: int, *, counted: bool = True) -> list[TimelineEntry]:
@@ -115,48 +115,48 @@ class _Timeline:
         self.repeats = tx.rows(sql("repeats"), (seq,))
         self.totals = next(iter(tx.rows(sql("repeats_of"), (seq,))), (0, 0))
         self.budgets = {0: self.first[0], **{row[0]: row[3] for row in self.generations}}
-        self._found: list[tuple[tuple[int, int, int], TimelineEntry]] = []
+        self._keyed_entries: list[tuple[tuple[int, int, int], TimelineEntry]] = []
 
     def add(self, at: int, kind: str, text: str, *, fence: int, rank: int, generation: int, **facts: Any) -> None:
         """Add an entry. Entries with equal times sort by fencing token, then by ``rank`` within one lease."""
-        known = {"generation": generation, "fence": fence or None, **facts}
-        entry = TimelineEntry(at, kind, text, {key: value for key, value in known.items() if value is not None})
-        self._found.append(((at, fence, rank), entry))
+        all_facts = {"generation": generation, "fence": fence or None, **facts}
+        entry = TimelineEntry(at, kind, text, {key: value for key, value in all_facts.items() if value is not None})
+        self._keyed_entries.append(((at, fence, rank), entry))
 
     def entries(self) -> list[TimelineEntry]:
-        self._accepted()
-        self._repeats()
+        self._add_accepted()
+        self._add_duplicates()
         for attempt in self.attempts:
-            self._attempt(attempt)
-        self._open()
-        deferred = self._deferral_counts()
+            self._add_attempt(attempt)
+        self._add_running_attempt()
+        deferral_counts = self._deferral_counts()
         debounced = [row[0] for row in self.transitions if (row[2], row[7]) == ("rescheduled", MergeMode.DEBOUNCE)]
-        counts, superseded = deferred | dict.fromkeys(debounced[-1:], len(debounced)), set(debounced[:-1])
+        counts, superseded = deferral_counts | dict.fromkeys(debounced[-1:], len(debounced)), set(debounced[:-1])
         for row in self.transitions:
             if row[0] not in superseded:
-                self._transition(row, counts)
-        for letter in self.dead:
-            self._dead(letter)
+                self._add_transition(row, counts)
+        for dead_letter in self.dead:
+            self._add_dead_letter(dead_letter)
         for generation in self.generations:
-            self._generation(generation)
-        brought = self.tx.rows(sql("redrive_of"), (self.seq,)) if self.generations else ()
-        for row in {row[1]: row for row in reversed(brought)}.values():  # a halted replay can release it repeatedly
-            self._redrive(row)
-        self._pauses()
-        self._found.sort(key=lambda pair: pair[0])
-        return [entry for _, entry in self._found]
+            self._add_generation(generation)
+        replay_rows = self.tx.rows(sql("redrive_of"), (self.seq,)) if self.generations else ()
+        for row in {row[1]: row for row in reversed(replay_rows)}.values():  # a halted replay can release it repeatedly
+            self._add_replay(row)
+        self._add_pauses()
+        self._keyed_entries.sort(key=lambda pair: pair[0])
+        return [entry for _, entry in self._keyed_entries]
 
-    def _accepted(self) -> None:
+    def _add_accepted(self) -> None:
         view, (budget, deadline, first_hold, policy) = self.view, self.first
         source = f" for event {view.event_type}" if view.event_type else ""
-        due = f", due {iso(view.first_due_at)}" if view.first_due_at > view.first_queued_at else ""
+        due_text = f", due {iso(view.first_due_at)}" if view.first_due_at > view.first_queued_at else ""
         hold = hold_word(first_hold)
-        held = f", held ({hold})" if hold else ""
+        hold_text = f", held ({hold})" if hold else ""
         origin, parent = describe_parent(self.tx, self.seq, all_tenants=self.counted)
         self.add(
             view.first_queued_at,
             "accepted",
-            f"accepted{source}: up to {_attempts(budget)} until {iso(deadline)}{due}{held}{origin}",
+            f"accepted{source}: up to {_format_attempts(budget)} until {iso(deadline)}{due_text}{hold_text}{origin}",
             fence=0,
             rank=0,
             generation=0,
@@ -170,7 +170,7 @@ class _Timeline:
             **parent,
         )
 
-    def _repeats(self) -> None:
+    def _add_duplicates(self) -> None:
         for number, at, decided, path, producer in self.repeats:
             text = (
                 "enqueued again with the same payload: ignored as a duplicate"
@@ -188,72 +188,86 @@ class _Timeline:
                 path=path,
                 producer=producer,
             )
-        more = sum(self.totals) - len(self.repeats)
-        if more > 0:
+        unlisted_count = sum(self.totals) - len(self.repeats)
+        if unlisted_count > 0:
             duplicates = self.totals[0] - sum(row[2] == "duplicate" for row in self.repeats)
             self.add(
                 self.repeats[-1][1] if self.repeats else self.view.first_queued_at,
                 "repeats",
-                f"and {more:,} more: {duplicates:,} with the same payload, {more - duplicates:,} conflicts",
+                f"and {unlisted_count:,} more: {duplicates:,} with the same payload, {unlisted_count - duplicates:,} conflicts",
                 fence=0,
                 rank=1_000_000,
                 generation=0,
                 duplicates=duplicates,
-                conflicts=more - duplicates,
+                conflicts=unlisted_count - duplicates,
             )
 
-    def _attempt(self, a: AttemptView) -> None:
-        budget = self.budgets.get(a.generation, self.view.max_attempts)
-        self.requests[a.generation] += 1
-        request = self.requests[a.generation]
-        what = f"attempt {a.number} of {budget}" + (f" (request {request})" if request > a.number else "")
-        by = f" by {a.worker}" if a.worker else ""
-        common = {"generation": a.generation, "fence": a.fence, "number": a.number}
-        self.add(a.started_at, "reserved", f"{what} started{by}", rank=0, attempt=a.id, worker=a.worker, **common)
-        notes = [_FLAG_TEXT.get(flag, flag) for flag in a.flags if flag != "told_to_wait" or "snoozed" not in a.flags]
-        said = f" ({', '.join(notes)})" if notes else ""
-        detail = result_text(a.category, a.status, a.error, a.location)
+    def _add_attempt(self, attempt: AttemptView) -> None:
+        budget = self.budgets.get(attempt.generation, self.view.max_attempts)
+        self.requests[attempt.generation] += 1
+        request = self.requests[attempt.generation]
+        label = f"attempt {attempt.number} of {budget}" + (f" (request {request})" if request > attempt.number else "")
+        worker_text = f" by {attempt.worker}" if attempt.worker else ""
+        common = {"generation": attempt.generation, "fence": attempt.fence, "number": attempt.number}
         self.add(
-            a.ended_at,
-            "attempt",
-            f"{what} ended {a.outcome}: {detail}, after {span(a.duration_us)}{said}{quoted_text(a)}",
-            rank=2,
-            attempt=a.id,
-            outcome=a.outcome,
-            category=a.category,
-            status=a.status,
-            duration_us=a.duration_us,
-            worker=a.worker,
-            flags=list(a.flags) or None,
-            excerpt=a.excerpt,
-            error=a.error,
-            location=a.location,
-            message=a.message,
+            attempt.started_at,
+            "reserved",
+            f"{label} started{worker_text}",
+            rank=0,
+            attempt=attempt.id,
+            worker=attempt.worker,
             **common,
         )
-        if a.next_at is not None:
-            asked = f", Retry-After {span(a.retry_after_us)}" if a.retry_after_us is not None else ""
-            reason = f"http_{a.status}" if a.status is not None else a.category
+        notes = [
+            _FLAG_TEXT.get(flag, flag)
+            for flag in attempt.flags
+            if flag != "told_to_wait" or "snoozed" not in attempt.flags
+        ]
+        notes_text = f" ({', '.join(notes)})" if notes else ""
+        detail = result_text(attempt.category, attempt.status, attempt.error, attempt.location)
+        self.add(
+            attempt.ended_at,
+            "attempt",
+            f"{label} ended {attempt.outcome}: {detail}, after {span(attempt.duration_us)}{notes_text}{quoted_text(attempt)}",
+            rank=2,
+            attempt=attempt.id,
+            outcome=attempt.outcome,
+            category=attempt.category,
+            status=attempt.status,
+            duration_us=attempt.duration_us,
+            worker=attempt.worker,
+            flags=list(attempt.flags) or None,
+            excerpt=attempt.excerpt,
+            error=attempt.error,
+            location=attempt.location,
+            message=attempt.message,
+            **common,
+        )
+        if attempt.next_at is not None:
+            retry_after_text = (
+                f", Retry-After {span(attempt.retry_after_us)}" if attempt.retry_after_us is not None else ""
+            )
+            reason = f"http_{attempt.status}" if attempt.status is not None else attempt.category
             self.add(
-                a.ended_at,
+                attempt.ended_at,
                 "retry",
-                f"next attempt at {iso(a.next_at)} because {reason}, {what}{asked}",
+                f"next attempt at {iso(attempt.next_at)} because {reason}, {label}{retry_after_text}",
                 rank=3,
-                next_at=iso(a.next_at),
+                next_at=iso(attempt.next_at),
                 because=reason,
-                retry_after_us=a.retry_after_us,
+                retry_after_us=attempt.retry_after_us,
                 **common,
             )
 
-    def _open(self) -> None:
+    def _add_running_attempt(self) -> None:
         view = self.view
         if view.started_at is None or view.lease_expires_at is None:
             return
-        by = f" by {view.worker}" if view.worker else ""
+        worker_text = f" by {view.worker}" if view.worker else ""
         self.add(
             view.started_at,
             "leased",
-            f"attempt {view.attempt} of {view.max_attempts} started{by}, still running; "
+            f"attempt {view.attempt} of {view.max_attempts} started{worker_text}, still running; "
             f"its lease expires at {iso(view.lease_expires_at)}",
             fence=view.fence,
             rank=0,
@@ -268,17 +282,17 @@ class _Timeline:
 
         An entry covers all fencing tokens up to the next deferral entry or attempt.
         """
-        marks = [(row[4], row[0]) for row in self.transitions if row[2] in ("deferred", "interrupted")]
-        stops = sorted({fence for fence, _ in marks} | {a.fence for a in self.attempts})
+        deferrals = [(row[4], row[0]) for row in self.transitions if row[2] in ("deferred", "interrupted")]
+        end_fences = sorted({fence for fence, _ in deferrals} | {attempt.fence for attempt in self.attempts})
         open_lease = self.view.disposition == Disposition.LEASED.label
-        stops.append(self.view.fence + (0 if open_lease else 1))
-        return {number: next(s for s in stops if s > fence) - fence for fence, number in marks}
+        end_fences.append(self.view.fence + (0 if open_lease else 1))
+        return {number: next(end for end in end_fences if end > fence) - fence for fence, number in deferrals}
 
-    def _transition(self, row: Row, counts: dict[int, int]) -> None:
+    def _add_transition(self, row: Row, counts: dict[int, int]) -> None:
         number, at, kind, generation, fence, category, actor, reason, amount = row
         count = counts.get(number)
-        because = f": {reason}" if reason else ""
-        who = f" by {actor}" if actor else ""
+        reason_text = f": {reason}" if reason else ""
+        by_actor = f" by {actor}" if actor else ""
         if kind == "deferred":
             text = f"deferred without using an attempt: {category}"
         elif kind == "interrupted":
@@ -286,27 +300,27 @@ class _Timeline:
         elif kind == "expired":
             text = f"reached its maximum age while waiting: {category}"
         elif kind == "cancel_requested":
-            text = f"cancel requested{who}{because}; the running attempt may still succeed"
+            text = f"cancel requested{by_actor}{reason_text}; the running attempt may still succeed"
         elif kind == "cancelled":
-            text = f"cancelled{who}{because}"
+            text = f"cancelled{by_actor}{reason_text}"
         elif kind == "held":
-            text = f"held{who}{because}"
+            text = f"held{by_actor}{reason_text}"
         elif kind == "released":
-            text = f"released{who}{because}"
+            text = f"released{by_actor}{reason_text}"
         elif kind == "confirmed":
-            text = f"closed{who}: it took effect{because}"
+            text = f"closed{by_actor}: it took effect{reason_text}"
         elif kind == "withdrawn":
-            text = f"returned to the dead-letter queue without an attempt{who}{because}"
+            text = f"returned to the dead-letter queue without an attempt{by_actor}{reason_text}"
         elif kind == "discarded":
-            text = f"closed{who} without another attempt{because}"
+            text = f"closed{by_actor} without another attempt{reason_text}"
         elif kind == "corrected":
-            text = f"corrected{who}{because}; the new delivery is {category}"
+            text = f"corrected{by_actor}{reason_text}; the new delivery is {category}"
         elif kind in _LINKS:
-            text = f"{_LINKS[kind]} {category}{who}{because}"
+            text = f"{_LINKS[kind]} {category}{by_actor}{reason_text}"
         elif kind == OVER_CEILING:
-            text = f"accepted above the queue depth limit{because}"
+            text = f"accepted above the queue depth limit{reason_text}"
         elif kind == "rescheduled":
-            text = f"next attempt moved to {iso(amount)}{who}{because}"
+            text = f"next attempt moved to {iso(amount)}{by_actor}{reason_text}"
         elif kind == "age_extended":
             text = f"deadline extended by {span(amount)} for {'the later start' if category else 'time spent paused'}"
         elif kind == REPLACES:
@@ -316,7 +330,7 @@ class _Timeline:
         elif kind.startswith("evidence_"):
             text = f"outcome reported after the lease ended, and kept only as evidence: {kind[9:]} ({category})"
         else:
-            text = f"{kind.replace('_', ' ')}{who}{because}"
+            text = f"{kind.replace('_', ' ')}{by_actor}{reason_text}"
         if count is not None and count > 1:
             text += f" ({count} times)"
         self.add(
@@ -335,86 +349,98 @@ class _Timeline:
             next_at=iso(amount) if kind == "rescheduled" else None,
         )
 
-    def _pauses(self) -> None:
+    def _add_pauses(self) -> None:
         """Add the pauses that applied while the delivery was waiting. Pauses do not affect running attempts."""
         view = self.view
-        waits = self._waits()
+        intervals = self._waiting_intervals()
         registered = has_registered_destinations(view.handler)
-        found = self.tx.rows(sql("why_destination"), (view.destination,)) if registered else []
+        destination_rows = self.tx.rows(sql("why_destination"), (view.destination,)) if registered else []
         for pause in pauses.over(self.tx, view.handler, view.destination, view.tenant):
             end = pause.over_at
-            under = [
-                (max(begin, pause.paused_at), until)
-                for begin, until in waits
-                if (until is None or until > pause.paused_at) and (end is None or end > begin)
+            overlaps = [
+                (max(start, pause.paused_at), until)
+                for start, until in intervals
+                if (until is None or until > pause.paused_at) and (end is None or end > start)
             ]
-            if not under:
+            if not overlaps:
                 continue
-            gate = {"pause": pause.number if self.counted else None, "gate": pause.kind, "name": pause.name or None}
-            called = f"destination {found[0][1]}" if found and pause.kind == "destination" else pauses.gate_of(pause)
-            what = f"{called} paused by {pause.actor} since {iso(pause.paused_at)}"
-            what += " until resumed" if pause.until_at is None else f" until {iso(pause.until_at)}"
-            still = "; paused time does not count towards the maximum age" if pause.age == "stop" else ""
-            self._aside(
-                under[0][0],
+            scope_facts = {
+                "pause": pause.number if self.counted else None,
+                "gate": pause.kind,
+                "name": pause.name or None,
+            }
+            scope_name = (
+                f"destination {destination_rows[0][1]}"
+                if destination_rows and pause.kind == "destination"
+                else pauses.gate_of(pause)
+            )
+            summary = f"{scope_name} paused by {pause.actor} since {iso(pause.paused_at)}"
+            summary += " until resumed" if pause.until_at is None else f" until {iso(pause.until_at)}"
+            age_note = "; paused time does not count towards the maximum age" if pause.age == "stop" else ""
+            self._add_external_event(
+                overlaps[0][0],
                 "paused",
-                f"{what}: {pause.reason}{still}",
+                f"{summary}: {pause.reason}{age_note}",
                 actor=pause.actor,
                 reason=pause.reason,
                 since_at=iso(pause.paused_at),
                 until_at=None if pause.until_at is None else iso(pause.until_at),
                 age=pause.age,
-                **gate,
+                **scope_facts,
             )
-            until = under[-1][1]
+            until = overlaps[-1][1]
             if end is not None and end <= self.now and (until is None or until >= end):
-                by = f" by {pause.ended_by}" if pause.ended_by not in (None, pauses.ENGINE) else ""
-                why = pause.ended_why or pauses.OVER
-                text = f"{called} resumed{by}: {why}"
-                self._aside(end, "resumed", text, actor=pause.ended_by, reason=why, **gate)
+                by_actor = f" by {pause.ended_by}" if pause.ended_by not in (None, pauses.ENGINE) else ""
+                end_reason = pause.ended_why or pauses.OVER
+                text = f"{scope_name} resumed{by_actor}: {end_reason}"
+                self._add_external_event(end, "resumed", text, actor=pause.ended_by, reason=end_reason, **scope_facts)
 
-    def _aside(self, at: int, kind: str, text: str, **facts: Any) -> None:
+    def _add_external_event(self, at: int, kind: str, text: str, **facts: Any) -> None:
         """Add a timeline entry for an external event, such as a pause, after all other entries with the same time."""
         generation = max((row[0] for row in self.generations if row[5] <= at), default=0)
-        known = {"generation": generation, **{name: value for name, value in facts.items() if value is not None}}
-        self._found.append(((at, 1 << 62, len(self._found)), TimelineEntry(at, kind, text, known)))
+        all_facts = {"generation": generation, **{name: value for name, value in facts.items() if value is not None}}
+        self._keyed_entries.append(((at, 1 << 62, len(self._keyed_entries)), TimelineEntry(at, kind, text, all_facts)))
 
-    def _waits(self) -> list[tuple[int, int | None]]:
+    def _waiting_intervals(self) -> list[tuple[int, int | None]]:
         """Return the (start, end) intervals in which the delivery waited. The end is None if it is still waiting."""
-        marks = [(self.view.first_queued_at, 0, True)]
-        marks += [(row[5], 2, True) for row in self.generations]
-        for a in self.attempts:
-            marks.append((a.started_at, 1, False))
-            marks.append((a.ended_at, 2, a.next_at is not None))
-        marks += [(letter[6], 3, False) for letter in self.dead]
-        ends = ("cancelled", "withdrawn")
-        marks += [(row[1], 3, False) for row in self.transitions if row[2] in ends or row[2].startswith("late_")]
+        events = [(self.view.first_queued_at, 0, True)]
+        events += [(row[5], 2, True) for row in self.generations]
+        for attempt in self.attempts:
+            events.append((attempt.started_at, 1, False))
+            events.append((attempt.ended_at, 2, attempt.next_at is not None))
+        events += [(dead_letter[6], 3, False) for dead_letter in self.dead]
+        final_kinds = ("cancelled", "withdrawn")
+        events += [
+            (row[1], 3, False) for row in self.transitions if row[2] in final_kinds or row[2].startswith("late_")
+        ]
         if self.view.started_at is not None:
-            marks.append((self.view.started_at, 3, False))
-        marks.sort()
-        waits: list[tuple[int, int | None]] = []
+            events.append((self.view.started_at, 3, False))
+        events.sort()
+        intervals: list[tuple[int, int | None]] = []
         since: int | None = None
-        for at, _, waiting in marks:
-            if waiting and since is None:
+        for at, _, is_waiting in events:
+            if is_waiting and since is None:
                 since = at
-            elif not waiting and since is not None:
-                waits.append((since, at))
+            elif not is_waiting and since is not None:
+                intervals.append((since, at))
                 since = None
-        return waits if since is None else [*waits, (since, None)]
+        return intervals if since is None else [*intervals, (since, None)]
 
-    def _dead(self, row: Row) -> None:
+    def _add_dead_letter(self, row: Row) -> None:
         number, generation, state, cause, category, count, died_at, _ = row
-        known = effect_of([a for a in self.attempts if a.generation <= generation], ())
-        ambiguous = known.verdict is EffectVerdict.IN_DOUBT or any(entry[2] == IMPORTED for entry in self.transitions)
+        effect = effect_of([attempt for attempt in self.attempts if attempt.generation <= generation], ())
+        ambiguous = effect.verdict is EffectVerdict.IN_DOUBT or any(entry[2] == IMPORTED for entry in self.transitions)
         ambiguous &= self.view.ambiguity != Ambiguity.IDEMPOTENT
-        unsure = "; it may still have taken effect" if ambiguous else ""
-        gone = category == Category.GONE and bool(self.tx.rows(sql("destination_gone"), (self.view.destination,))[0][0])
-        disabled = "; 410 Gone disabled its destination" if gone else ""
-        called = f"dead letter {number}" if self.counted else "dead letter"
+        ambiguity_note = "; it may still have taken effect" if ambiguous else ""
+        was_disabled = category == Category.GONE and bool(
+            self.tx.rows(sql("destination_gone"), (self.view.destination,))[0][0]
+        )
+        disabled_note = "; 410 Gone disabled its destination" if was_disabled else ""
+        label = f"dead letter {number}" if self.counted else "dead letter"
         self.add(
             died_at,
             "dead_letter",
-            f"{called}: {cause} after {_attempts(count)}, last {category}{disabled}{unsure}",
+            f"{label}: {cause} after {_format_attempts(count)}, last {category}{disabled_note}{ambiguity_note}",
             fence=self._last_fence(generation),
             rank=1 << 61,
             generation=generation,
@@ -424,15 +450,15 @@ class _Timeline:
             category=category,
             attempts=count,
             ambiguous=ambiguous,
-            destination_disabled=True if gone else None,
+            destination_disabled=True if was_disabled else None,
         )
 
-    def _generation(self, row: Row) -> None:
+    def _add_generation(self, row: Row) -> None:
         generation, replay_id, parent, budget, deadline, opened_at, policy = row
         self.add(
             opened_at,
             "generation",
-            f"replayed as generation {generation}: up to {_attempts(budget)} until {iso(deadline)}",
+            f"replayed as generation {generation}: up to {_format_attempts(budget)} until {iso(deadline)}",
             fence=self._last_fence(generation - 1),
             rank=1 << 62,
             generation=generation,
@@ -443,19 +469,36 @@ class _Timeline:
             policy_version=str(policy),
         )
 
-    def _redrive(self, row: Row) -> None:
+    def _add_replay(self, row: Row) -> None:
         """Add entries for the planning, approval and release of a replay."""
-        generation, redrive, planned_at, author, why, approved_at, approver, agreed, started_at, starter = row
-        for kind, at, actor, reason, said in (
-            ("planned", planned_at, author, why, f"added to replay {redrive} by {author}: {why}"),
-            ("approved", approved_at, approver, agreed, f"replay {redrive} approved by {approver}: {agreed}"),
+        (
+            generation,
+            redrive,
+            planned_at,
+            author,
+            plan_reason,
+            approved_at,
+            approver,
+            approval_reason,
+            started_at,
+            starter,
+        ) = row
+        for kind, at, actor, reason, text in (
+            ("planned", planned_at, author, plan_reason, f"added to replay {redrive} by {author}: {plan_reason}"),
+            (
+                "approved",
+                approved_at,
+                approver,
+                approval_reason,
+                f"replay {redrive} approved by {approver}: {approval_reason}",
+            ),
             ("released", started_at, starter, None, f"replay {redrive} released by {starter}"),
         ):
             if at is not None:
                 self.add(
                     at,
                     kind,
-                    said,
+                    text,
                     fence=self._last_fence(generation - 1),
                     rank=(1 << 61) + 1,
                     generation=generation - 1,
@@ -469,9 +512,11 @@ class _Timeline:
 
         The timeline uses it to sort the end of that run after its attempts.
         """
-        later = [a.fence - a.deferrals for a in self.attempts if a.generation > generation]
-        return min(later, default=self.view.fence + 1) - 1
+        later_fences = [
+            attempt.fence - attempt.deferrals for attempt in self.attempts if attempt.generation > generation
+        ]
+        return min(later_fences, default=self.view.fence + 1) - 1
 
 
-def _attempts(count: int) -> str:
+def _format_attempts(count: int) -> str:
     return f"{count} attempt{'' if count == 1 else 's'}"

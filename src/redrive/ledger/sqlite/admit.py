@@ -13,7 +13,7 @@ from redrive.errors import TooMuchWaiting
 from redrive.ledger.limits import admission
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import Tx
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations
 
 
 class _Queue(NamedTuple):
@@ -32,28 +32,28 @@ def admit(tx: Tx, now: int, made: Iterable[tuple[NewDelivery, int]]) -> DepthLim
     """
     if not tx.rows(sql("ceilings"))[0][0]:
         return None
-    lines: dict[_Queue, list[tuple[NewDelivery, int]]] = {}
-    known: dict[Gate, tuple[int, int] | None] = {}
+    items_by_queue: dict[_Queue, list[tuple[NewDelivery, int]]] = {}
+    limits: dict[Gate, tuple[int, int] | None] = {}
     for item, seq in made:
-        for line in _queues(item):
-            if line.gate not in known:
-                rows = tx.rows(sql("ceiling"), (int(line.gate.kind), line.gate.name))
-                known[line.gate] = (rows[0][0], rows[0][1]) if rows else None
-            if known[line.gate] is not None:
-                lines.setdefault(line, []).append((item, seq))
+        for queue in _queues(item):
+            if queue.gate not in limits:
+                rows = tx.rows(sql("ceiling"), (int(queue.gate.kind), queue.gate.name))
+                limits[queue.gate] = (rows[0][0], rows[0][1]) if rows else None
+            if limits[queue.gate] is not None:
+                items_by_queue.setdefault(queue, []).append((item, seq))
     flags: list[tuple[int, str]] = []
-    for line, own in sorted(lines.items(), key=lambda pair: (-pair[0].gate.kind, pair[0].gate.name)):
-        ceiling, when_full = known[line.gate]  # type: ignore[misc]
-        needed = len(own)
-        before = _waiting(tx, line, own[0][0], ceiling + needed + 1) - needed
-        if before + needed <= ceiling:
+    for queue, new_items in sorted(items_by_queue.items(), key=lambda pair: (-pair[0].gate.kind, pair[0].gate.name)):
+        ceiling, when_full = limits[queue.gate]  # type: ignore[misc]
+        needed = len(new_items)
+        waiting_before = _waiting(tx, queue, new_items[0][0], ceiling + needed + 1) - needed
+        if waiting_before + needed <= ceiling:
             continue
         if when_full == WhenFull.REFUSE:
-            return _refused(tx, now, line, ceiling, before, needed)
-        called = _display_name(tx, line.gate)
-        for number, (_, seq) in enumerate(own):
-            if before + number >= ceiling:
-                flags.append((seq, admission.flag_reason(line.gate, called, ceiling, before + number)))
+            return _build_refusal(tx, now, queue, ceiling, waiting_before, needed)
+        scope_name = _display_name(tx, queue.gate)
+        for index, (_, seq) in enumerate(new_items):
+            if waiting_before + index >= ceiling:
+                flags.append((seq, admission.flag_reason(queue.gate, scope_name, ceiling, waiting_before + index)))
     for seq, reason in sorted(flags):
         tx.run(sql("transition_insert"), (seq, now, admission.OVER_CEILING, 0, 0, None, None, reason))
     if flags:
@@ -73,44 +73,49 @@ def _queues(item: NewDelivery) -> Iterator[_Queue]:
     yield _Queue(Gate(GateKind.HANDLER, item.handler), item.handler)
 
 
-def _waiting(tx: Tx, line: _Queue, item: NewDelivery, most: int) -> int:
-    """Count the waiting deliveries in a queue, stopping at ``most``."""
-    kind = line.gate.kind
+def _waiting(tx: Tx, queue: _Queue, item: NewDelivery, limit: int) -> int:
+    """Count the waiting deliveries in a queue, stopping at ``limit``."""
+    kind = queue.gate.kind
     versions = admission.versions_of(item.envelope_version)
     share = identity.share_of(item.tenant)
-    looks: Iterable[tuple[str, tuple[int, ...]]]
+    queries: Iterable[tuple[str, tuple[int, ...]]]
     if kind is GateKind.TENANT:
-        looks = (("waiting_share", (route, share)) for (route,) in tx.rows(sql("waiting_routes")))
+        queries = (("waiting_share", (route, share)) for (route,) in tx.rows(sql("waiting_routes")))
     elif kind is GateKind.HANDLER:
-        looks = (("waiting_route", (identity.route_of(item.handler, version),)) for version in versions)
+        queries = (("waiting_route", (identity.route_of(item.handler, version),)) for version in versions)
     else:
         # Deliveries enqueued before 0.3.0 have share 0.
-        looks = chain.from_iterable(
+        queries = chain.from_iterable(
             (
-                ("waiting_flow", (route, whose, identity.flow_of(item.handler, version, item.destination, item.tenant)))
-                for whose in (share, 0)
+                (
+                    "waiting_flow",
+                    (route, share_id, identity.flow_of(item.handler, version, item.destination, item.tenant)),
+                )
+                for share_id in (share, 0)
             )
             for version in versions
             for route in (identity.route_of(item.handler, version),)
         )
-    found = 0
-    for name, params in looks:
-        if found < most:
-            found += tx.rows(sql(name), (*params, most - found))[0][0]
-    return found
+    total = 0
+    for name, params in queries:
+        if total < limit:
+            total += tx.rows(sql(name), (*params, limit - total))[0][0]
+    return total
 
 
-def _refused(tx: Tx, now: int, line: _Queue, ceiling: int, waiting: int, needed: int) -> DepthLimitRejection:
-    gate = line.gate
+def _build_refusal(tx: Tx, now: int, queue: _Queue, ceiling: int, waiting: int, needed: int) -> DepthLimitRejection:
+    gate = queue.gate
     destination = gate.name if gate.kind is GateKind.DESTINATION else ""
-    closed = tx.rows(sql("closed_until"), (now, line.handler, destination, line.tenant))[0][0]
-    tenant = None if gate.kind is GateKind.HANDLER else line.tenant
-    done, since = tx.rows(sql("room"), (tenant, now - admission.WINDOW_US, now))[0]
-    called = _display_name(tx, gate)
-    return admission.refused(gate, called, ceiling, waiting, needed, now, closed or 0, done, now - (since or now))
+    closed_until = tx.rows(sql("closed_until"), (now, queue.handler, destination, queue.tenant))[0][0]
+    tenant = None if gate.kind is GateKind.HANDLER else queue.tenant
+    finished_count, since = tx.rows(sql("room"), (tenant, now - admission.WINDOW_US, now))[0]
+    scope_name = _display_name(tx, gate)
+    return admission.refused(
+        gate, scope_name, ceiling, waiting, needed, now, closed_until or 0, finished_count, now - (since or now)
+    )
 
 
 def _display_name(tx: Tx, gate: Gate) -> str:
     """Return the display name of a limit scope, resolving a destination ID to its name."""
-    found = registry.find(tx, gate.name) if gate.kind is GateKind.DESTINATION else None
-    return gate.name if found is None else found.name
+    row = destinations.find(tx, gate.name) if gate.kind is GateKind.DESTINATION else None
+    return gate.name if row is None else row.name

@@ -30,46 +30,46 @@ def backup(url: str, environment: str, copy: Path) -> None:
         migrate.pending(conn, path)
         migrate.check_environment(conn, path, environment)
         try:
-            _write(conn, path, copy)
+            _write_copy(conn, path, copy)
         except FileExistsError:
             raise Conflict(f"{copy} already exists", param="file", hint="choose another file name") from None
         except OSError as exc:
             raise InvalidInput(f"{copy} cannot be written: {exc.strerror}", param="file") from exc
 
 
-def _write(conn: sqlite3.Connection, path: Path, copy: Path) -> None:
+def _write_copy(conn: sqlite3.Connection, path: Path, copy: Path) -> None:
     if os.path.lexists(copy):
         raise FileExistsError
     handle, name = tempfile.mkstemp(prefix=f".{copy.name}.", dir=copy.parent)
     os.close(handle)
-    part = Path(name)
+    temp_path = Path(name)
     try:
-        share_alike(path, part)
-        with translated(copy), closing(sqlite3.connect(part)) as target:
+        share_alike(path, temp_path)
+        with translated(copy), closing(sqlite3.connect(temp_path)) as target:
             target.execute("PRAGMA synchronous = FULL")
             conn.backup(target)
-        _check(part, path)
-        part.rename(copy)
-        _sync(copy.parent)
+        _check_copy(temp_path, path)
+        temp_path.rename(copy)
+        _fsync_directory(copy.parent)
     finally:
         for suffix in ("", "-journal", "-wal", "-shm"):
             with suppress(OSError):
-                part.with_name(part.name + suffix).unlink()
+                temp_path.with_name(temp_path.name + suffix).unlink()
 
 
-def _check(part: Path, path: Path) -> None:
+def _check_copy(temp_path: Path, path: Path) -> None:
     """Check the copy for corruption now rather than at restore time: SQLite copies corrupt pages unchanged."""
-    with translated(path), closing(sqlite3.connect(part)) as own:
-        own.create_function("filter_matches", 2, filter_matches, deterministic=True)
-        found = damage(RawTx(own))
-    if found:
+    with translated(path), closing(sqlite3.connect(temp_path)) as conn:
+        conn.create_function("filter_matches", 2, filter_matches, deterministic=True)
+        problems = damage(RawTx(conn))
+    if problems:
         raise LedgerCorrupt(
-            f"ledger {path} is corrupt and was not backed up: {found[0]}",
+            f"ledger {path} is corrupt and was not backed up: {problems[0]}",
             hint="keep your existing backups; stop all workers and restore from one of them",
         )
 
 
-def _sync(folder: Path) -> None:
+def _fsync_directory(folder: Path) -> None:
     handle = os.open(folder, os.O_RDONLY)
     try:
         os.fsync(handle)

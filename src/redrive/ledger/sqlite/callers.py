@@ -28,7 +28,7 @@ from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import CursorTx, SqliteSqlAlchemyTx, Tx
 
 T = TypeVar("T")
-_SYNC: Final = ("exec_driver_sql", "get_bind", "vendor")
+_SYNC_ATTRIBUTES: Final = ("exec_driver_sql", "get_bind", "vendor")
 """Attributes that identify a sync SQLAlchemy connection, a SQLAlchemy session or a Django connection."""
 
 
@@ -64,8 +64,8 @@ async def run_in_async(
     if is_of("sqlalchemy", kinds) and hasattr(connection, "run_sync"):
         result: T = await connection.run_sync(lambda sync: run_in(sync, path, environment, clock, operation))
         return result
-    known = "sqlite3.Connection" in kinds or any(map(partial(hasattr, connection), _SYNC))
-    raise not_async() if known else _not_a_connection(connection)
+    is_sync_connection = "sqlite3.Connection" in kinds or any(map(partial(hasattr, connection), _SYNC_ATTRIBUTES))
+    raise not_async() if is_sync_connection else _not_a_connection_error(connection)
 
 
 def _sync_tx(connection: Any, path: Path) -> CursorTx | SqliteSqlAlchemyTx:
@@ -79,18 +79,18 @@ def _sync_tx(connection: Any, path: Path) -> CursorTx | SqliteSqlAlchemyTx:
         if hasattr(connection, "get_bind"):  # a Session
             connection = connection.connection()
         if not hasattr(connection, "exec_driver_sql"):
-            raise _not_a_connection(connection)
+            raise _not_a_connection_error(connection)
         if connection.dialect.name != "sqlite":
-            raise _another_database(path)
+            raise _wrong_database_error(path)
         return SqliteSqlAlchemyTx(connection)
     if is_of("django", kinds) and hasattr(connection, "vendor"):
         if not check_django(connection, "sqlite"):
-            raise _another_database(path)
+            raise _wrong_database_error(path)
         return CursorTx(connection.connection)
-    raise _not_a_connection(connection)
+    raise _not_a_connection_error(connection)
 
 
-def _not_a_connection(connection: Any) -> InvalidInput:
+def _not_a_connection_error(connection: Any) -> InvalidInput:
     hint = "pass a sqlite3, SQLAlchemy or Django connection, or a SQLAlchemy session"
     return not_a_connection(connection, hint)
 
@@ -99,7 +99,7 @@ def _check_file(tx: Tx, path: Path) -> None:
     """Require a connection to the ledger's file, without reading a database page."""
     files = [row[2] for row in tx.rows("PRAGMA database_list") if row[1] == "main"]
     if not files or not files[0] or not Path(files[0]).samefile(path):
-        raise _another_database(path)
+        raise _wrong_database_error(path)
 
 
 def _check_open(tx: CursorTx | SqliteSqlAlchemyTx) -> None:
@@ -113,7 +113,7 @@ def _check_open(tx: CursorTx | SqliteSqlAlchemyTx) -> None:
         raise no_transaction("execute BEGIN IMMEDIATE first, or use a transactional connection")
 
 
-def _another_database(path: Path) -> InvalidInput:
+def _wrong_database_error(path: Path) -> InvalidInput:
     return InvalidInput(
         "the connection is not to the ledger's database",
         param="connection",

@@ -15,8 +15,8 @@ from typing import Final
 
 from redrive.ledger.sqlite.connect import connect_ledger
 
-_HEADER: Final = 32
-_FRAME_HEADER: Final = 24
+_HEADER_BYTES: Final = 32
+_FRAME_HEADER_BYTES: Final = 24
 
 
 def is_as_long(path: Path, size: int) -> bool:
@@ -26,14 +26,14 @@ def is_as_long(path: Path, size: int) -> bool:
     https://www.sqlite.org/fileformat2.html#the_write_ahead_log
     """
     try:
-        log = path.with_name(path.name + "-wal").open("rb", buffering=0)
+        wal_file = path.with_name(path.name + "-wal").open("rb", buffering=0)
     except FileNotFoundError:
         return False
-    with log:
-        header = log.read(_HEADER)
-        frame = _FRAME_HEADER + int.from_bytes(header[8:12], "big")
-        found = os.pread(log.fileno(), _FRAME_HEADER, _HEADER + size // frame * frame)
-    return len(found) == _FRAME_HEADER and found[8:16] == header[16:24]
+    with wal_file:
+        header = wal_file.read(_HEADER_BYTES)
+        frame_size = _FRAME_HEADER_BYTES + int.from_bytes(header[8:12], "big")
+        frame_header = os.pread(wal_file.fileno(), _FRAME_HEADER_BYTES, _HEADER_BYTES + size // frame_size * frame_size)
+    return len(frame_header) == _FRAME_HEADER_BYTES and frame_header[8:16] == header[16:24]
 
 
 def checkpoint(path: Path, writing: sqlite3.Connection) -> None:

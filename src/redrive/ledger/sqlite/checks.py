@@ -38,8 +38,8 @@ def look(url: str, environment: str) -> Iterator[CheckResult]:
             if defect is None
             else checks.warning("sqlite", sqlite3.sqlite_version, defect)
         )
-        yield _writable(conn, path)
-        yield _claim()
+        yield _check_writable(conn, path)
+        yield _check_claim()
         if version:
             migrate.check_environment(conn, path, environment)
             yield checks.ok("environment", environment)
@@ -50,14 +50,14 @@ def look(url: str, environment: str) -> Iterator[CheckResult]:
         else:
             yield from checks.schema(migrate.migrations(), version)
         if version:
-            yield from _alembic(conn, path)
+            yield from _check_alembic(conn, path)
             with translated(path):
-                (stored,) = conn.execute(sql("clock_read")).fetchone()
+                (ledger_time,) = conn.execute(sql("clock_read")).fetchone()
             # A stored time in the past is normal: it is the time of the last write.
-            yield checks.clock(min(0, wall_us() - stored), 0, "ledger time")
+            yield checks.clock(min(0, wall_us() - ledger_time), 0, "ledger time")
 
 
-def _alembic(conn: sqlite3.Connection, path: Path) -> Iterator[CheckResult]:
+def _check_alembic(conn: sqlite3.Connection, path: Path) -> Iterator[CheckResult]:
     """Warn if Alembic manages the ledger's file, because its autogenerate drops the tables that it does not know."""
     with translated(path):
         objects = conn.execute(sql("schema_names")).fetchall()
@@ -66,7 +66,7 @@ def _alembic(conn: sqlite3.Connection, path: Path) -> Iterator[CheckResult]:
         yield checks.warning("alembic", "manages this file, and by default drops the ledger's tables", advice)
 
 
-def _claim() -> CheckResult:
+def _check_claim() -> CheckResult:
     """Check that claims work with this SQLite library, using a temporary ledger."""
     advice = f"workers cannot run on SQLite {sqlite3.sqlite_version}: upgrade redrive or use another Python build"
     try:
@@ -93,7 +93,7 @@ async def _claims_test_job(url: str) -> bool:
     return [lease.payload for lease in claimed.leases] == [job.payload]
 
 
-def _writable(conn: sqlite3.Connection, path: Path) -> CheckResult:
+def _check_writable(conn: sqlite3.Connection, path: Path) -> CheckResult:
     with translated(path):
         if ("trigger", "redrive_retired") in conn.execute(sql("schema_names")).fetchall():
             return checks.failed("writable", "no, it was copied to PostgreSQL", "use the PostgreSQL URL")

@@ -25,32 +25,32 @@ _Claims = defaultdict[int, dict[int, int]]
 
 def close(tx: RawTx, now: int, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
     """Record attempt outcomes, and return their results in input order."""
-    done: set[int] = set()
+    closed_ids: set[int] = set()
     successes = [c for c in closings if c.outcome.kind in SUCCESS and c.outcome.excerpt is None]
     if successes and _close_successes(tx, now, successes):
         store_results(tx, successes)
         if len(successes) == len(closings):
             return [CompletionStatus.APPLIED] * len(closings)
-        done.update(map(id, successes))
+        closed_ids.update(map(id, successes))
     for verdict, failures in batches(closings).items():
         if _close_failures(tx, now, verdict, failures):
-            done.update(id(c) for c, _ in failures)
-    return [CompletionStatus.APPLIED if id(c) in done else close_one(tx, now, worker, c) for c in closings]
+            closed_ids.update(id(c) for c, _ in failures)
+    return [CompletionStatus.APPLIED if id(c) in closed_ids else close_one(tx, now, worker, c) for c in closings]
 
 
 def _close_failures(tx: RawTx, now: int, verdict: FailureBatchKey, failures: Sequence[Failure]) -> bool:
     """Record one batch of failures. Write nothing and return False if any fails the statement's checks."""
     *attempt_columns, ambiguous, cause, policy_version = verdict
     rows = {
-        c.seq: (
-            c.fence,
-            c.duration_us,
+        closing.seq: (
+            closing.fence,
+            closing.duration_us,
             None if cause else now + delay,
-            c.outcome.error or c.outcome.excerpt,
-            c.outcome.message,
-            c.started_at,
+            closing.outcome.error or closing.outcome.excerpt,
+            closing.outcome.message,
+            closing.started_at,
         )
-        for c, delay in failures
+        for closing, delay in failures
     }
     with tx.savepoint() as savepoint:
         if tx.run(sql("failure_attempts"), (json.dumps(rows), now, *attempt_columns)) != len(rows):
@@ -61,7 +61,7 @@ def _close_failures(tx: RawTx, now: int, verdict: FailureBatchKey, failures: Seq
     if cause:
         tx.run(sql("failure_dead_letters"), (seqs, now, cause, policy_version))
         tx.run(sql("work_counter_add"), (json.dumps([[WorkerCounter.DEATHS, "", "", "", len(rows)]]), 0, now))
-        tx.after_commit.append(partial(report_dead_letters, [c for c, _ in failures], cause, now))
+        tx.after_commit.append(partial(report_dead_letters, [closing for closing, _ in failures], cause, now))
     return True
 
 
@@ -71,16 +71,16 @@ def _close_successes(tx: RawTx, now: int, closings: Sequence[AttemptCompletion])
     Each kind of success needs two statements regardless of batch size. The attempt row is built from the state row,
     and the fencing token and duration are packed into one integer.
     """
-    if len({c.seq for c in closings}) != len(closings):
+    if len({closing.seq for closing in closings}) != len(closings):
         return False
     groups: defaultdict[tuple[str, str, int | None, int], _Claims] = defaultdict(lambda: defaultdict(dict))
     outcome = None
-    for c in closings:
-        if c.outcome is not outcome:  # most attempts share one object
-            outcome = c.outcome
+    for closing in closings:
+        if closing.outcome is not outcome:  # most attempts share one object
+            outcome = closing.outcome
             claims = groups[outcome.kind, outcome.category, outcome.status, outcome.flags._value_]
-        duration = c.duration_us if c.duration_us < _DURATION_MAX else _DURATION_MAX
-        claims[c.started_at][c.seq] = c.fence << _DURATION_BITS | duration
+        duration = closing.duration_us if closing.duration_us < _DURATION_MAX else _DURATION_MAX
+        claims[closing.started_at][closing.seq] = closing.fence << _DURATION_BITS | duration
     tx.conn.execute("SAVEPOINT successes")
     for (kind, category, status, flags), claims in groups.items():
         seqs = list(chain.from_iterable(claims.values()))

@@ -28,7 +28,7 @@ from redrive.ledger.sqlite.inherited import check_inherited
 from redrive.ledger.sqlite.statements import sql
 
 APPLICATION_ID: Final = 0x72647276  # "rdrv", in the file's header
-_RECORD: Final = frozenset({"version", "name", "digest", "breaking", "applied_at"})
+_MIGRATION_COLUMNS: Final = frozenset({"version", "name", "digest", "breaking", "applied_at"})
 """The columns of the table of applied migrations."""
 _CONTROL: Final = re.compile("[\x00-\x1f\x7f]")
 MINIMUM_SQLITE: Final = (3, 38, 0)
@@ -93,7 +93,7 @@ def translate(exc: sqlite3.Error, path: Path) -> LedgerError | NotFound:
     if code == sqlite3.SQLITE_READONLY:
         return LedgerReadOnly(f"{where} cannot be written", hint="check the permissions of the file and its directory")
     if code == sqlite3.SQLITE_CANTOPEN:
-        if _missing(path):
+        if _is_missing(path):
             return NotFound(f"{where} does not exist", param="ledger", hint="create it with: redrive init")
         return LedgerReadOnly(f"{where} cannot be opened", hint="check the permissions of the file and its directory")
     if code == sqlite3.SQLITE_NOTADB:
@@ -113,7 +113,7 @@ def translate(exc: sqlite3.Error, path: Path) -> LedgerError | NotFound:
     return LedgerError(f"{where}: {exc}")
 
 
-def _missing(path: Path) -> bool:
+def _is_missing(path: Path) -> bool:
     try:
         path.stat()  # Path.exists() hides permission errors in newer Python versions
     except OSError as error:
@@ -126,18 +126,18 @@ class FileIdentity:
 
     def __init__(self, path: Path) -> None:
         self._path = str(path.absolute())
-        self._inode = self._current()
+        self._inode = self._current_inode()
 
     def check(self) -> None:
         """Raise :class:`LedgerVersion`, which stops a worker, if the path now names another file."""
-        if self._current() not in (self._inode, None):
+        if self._current_inode() not in (self._inode, None):
             raise LedgerVersion(
                 f"ledger {self._path} was replaced by another file while this process was using it",
                 param="ledger",
                 hint="restart this process; stop every process before you restore a backup",
             )
 
-    def _current(self) -> int | None:
+    def _current_inode(self) -> int | None:
         try:
             return os.stat(self._path).st_ino  # noqa: PTH116 - Path.stat is slower
         except OSError:
@@ -167,14 +167,14 @@ def share_alike(path: Path, beside: Path) -> None:
     root can change that. Root also copies the ledger's owner.
     """
     with suppress(OSError):
-        wanted, there = path.stat(), beside.stat()
-        if os.geteuid() not in (0, there.st_uid):
+        source, target = path.stat(), beside.stat()
+        if os.geteuid() not in (0, target.st_uid):
             return
-        owner = wanted.st_uid if os.geteuid() == 0 else there.st_uid
-        if (there.st_uid, there.st_gid) != (owner, wanted.st_gid):
-            os.chown(beside, owner, wanted.st_gid)
-        if there.st_mode & 0o666 != wanted.st_mode & 0o666:
-            beside.chmod(wanted.st_mode & 0o666)
+        owner = source.st_uid if os.geteuid() == 0 else target.st_uid
+        if (target.st_uid, target.st_gid) != (owner, source.st_gid):
+            os.chown(beside, owner, source.st_gid)
+        if target.st_mode & 0o666 != source.st_mode & 0o666:
+            beside.chmod(source.st_mode & 0o666)
 
 
 def connect(path: Path, *, create: bool = False, read_only: bool = False) -> sqlite3.Connection:
@@ -231,14 +231,14 @@ def identify(conn: sqlite3.Connection, path: Path) -> int:
     """Return the ledger's schema version, or 0 if the file contains no ledger."""
     with translated(path):
         # Use one snapshot: another process may create the ledger between these reads.
-        own = not conn.in_transaction
-        if own:
+        owns_transaction = not conn.in_transaction
+        if owns_transaction:
             conn.execute("BEGIN")
         try:
             columns = {name for (name,) in conn.execute(sql("migration_columns"))}
-            version = conn.execute(sql("migration_version")).fetchone()[0] if columns >= _RECORD else 0
+            version = conn.execute(sql("migration_version")).fetchone()[0] if columns >= _MIGRATION_COLUMNS else 0
         finally:
-            if own and conn.in_transaction:
+            if owns_transaction and conn.in_transaction:
                 conn.execute("ROLLBACK")
     return int(version)
 
@@ -250,9 +250,9 @@ def wal_defect() -> str | None:
     connection's checkpoint: https://www.sqlite.org/wal.html#the_wal_reset_bug
     """
     version = sqlite3.sqlite_version_info
-    fixed = version >= (3, 51, 3) or (version[:2] == (3, 44) and version[2] >= 6)
-    fixed = fixed or (version[:2] == (3, 50) and version[2] >= 7)
-    if fixed:
+    is_fixed = version >= (3, 51, 3) or (version[:2] == (3, 44) and version[2] >= 6)
+    is_fixed = is_fixed or (version[:2] == (3, 50) and version[2] >= 7)
+    if is_fixed:
         return None
     return (
         f"SQLite {sqlite3.sqlite_version} can lose transactions committed during another connection's checkpoint "

@@ -75,24 +75,24 @@ def accept(
     """
     if not items:
         return []
-    first = tx.rows(sql("identity_next"))[0][0]
-    rows = [(first + n, item.delivery_id, item.payload_hash, now) for n, item in enumerate(items)]
+    first_seq = tx.rows(sql("identity_next"))[0][0]
+    rows = [(first_seq + n, item.delivery_id, item.payload_hash, now) for n, item in enumerate(items)]
     seqs = _insert_new(tx, sql("identity_insert"), sql("identity_find"), rows)
     results: list[EnqueueResult] = []
-    facts: list[Params] = []
-    states: list[Params] = []
+    delivery_rows: list[Params] = []
+    state_rows: list[Params] = []
     policies: dict[int, str] = {}
     for index, (item, seq) in enumerate(zip(items, seqs, strict=True)):
         if seq is None:
-            results.append(_found(tx, now, item, first, path=path, producer=producer))
+            results.append(_handle_existing(tx, now, item, first_seq, path=path, producer=producer))
             continue
         version, spec = _policy_row(item.policy)
         policies[version] = spec
-        due = item.available_at if item.available_at is not None else now + item.delay_us
+        due_at = item.available_at if item.available_at is not None else now + item.delay_us
         # max_age counts from the due time, so a scheduled delay does not use it up.
-        attempts, deadline = item.budget or (item.policy.max_attempts, max(due, now) + item.policy.max_age)
+        attempts, deadline = item.budget or (item.policy.max_attempts, max(due_at, now) + item.policy.max_age)
         event_seq = None if event_seqs is None else event_seqs[index]
-        facts.append(
+        delivery_rows.append(
             (
                 seq,
                 item.delivery_id,
@@ -109,13 +109,13 @@ def accept(
                 attempts,
                 deadline,
                 now,
-                due,
+                due_at,
                 int(item.hold),
                 item.parent,
                 item.merge and item.merge.mode.value,
             )
         )
-        states.append(
+        state_rows.append(
             (
                 seq,
                 _route(item.handler, item.envelope_version),
@@ -124,31 +124,35 @@ def accept(
                 int(item.hold),
                 attempts,
                 deadline,
-                due,
+                due_at,
                 _share(item.tenant),
-                int(QueueStage.ASLEEP if due > now else QueueStage.IN_LINE),
+                int(QueueStage.ASLEEP if due_at > now else QueueStage.IN_LINE),
             )
         )
         results.append(EnqueueResult(seq, item.delivery_id, AcceptResult.CREATED))
     for version, spec in policies.items():
         tx.run(sql("policy_insert"), (version, spec))
-    if facts:
-        tx.many(sql("delivery_insert"), facts)
-        tx.many(sql("state_insert"), states)
+    if delivery_rows:
+        tx.many(sql("delivery_insert"), delivery_rows)
+        tx.many(sql("state_insert"), state_rows)
     return results
 
 
-def _found(tx: Tx, now: int, item: NewDelivery, first: int, *, path: str, producer: str) -> EnqueueResult:
-    """Record a repeated ID. Seqs from ``first`` on belong to the current batch, whose rows are not yet inserted."""
+def _handle_existing(tx: Tx, now: int, item: NewDelivery, first_seq: int, *, path: str, producer: str) -> EnqueueResult:
+    """Record a repeated ID. Seqs from ``first_seq`` on belong to the current batch, whose rows are not yet inserted."""
     seq, known_hash = tx.rows(sql("identity_find"), (item.delivery_id,))[0]
-    result = _repeat(tx, now, seq, item.delivery_id, same=known_hash == item.payload_hash, path=path, producer=producer)
-    state = [(Disposition.WAITING,)] if seq >= first else tx.rows(sql("stands"), (seq,))
+    result = _record_repeat(
+        tx, now, seq, item.delivery_id, same_payload=known_hash == item.payload_hash, path=path, producer=producer
+    )
+    state = [(Disposition.WAITING,)] if seq >= first_seq else tx.rows(sql("stands"), (seq,))
     return MatchedJob.of(result, state=state[0][0] if state else None)
 
 
-def _repeat(tx: Tx, now: int, seq: int, delivery_id: bytes, *, same: bool, path: str, producer: str) -> EnqueueResult:
-    decided = AcceptResult.DUPLICATE if same else AcceptResult.CONFLICT
-    total = tx.rows(sql("repeat_count"), (seq, int(same), int(not same)))[0][0]
+def _record_repeat(
+    tx: Tx, now: int, seq: int, delivery_id: bytes, *, same_payload: bool, path: str, producer: str
+) -> EnqueueResult:
+    decided = AcceptResult.DUPLICATE if same_payload else AcceptResult.CONFLICT
+    total = tx.rows(sql("repeat_count"), (seq, int(same_payload), int(not same_payload)))[0][0]
     if total <= REPEATS_LISTED:
         tx.run(sql("repeat_insert"), (seq, total, now, decided.value, path, producer))
     count_rejections(tx, {f"{REPEAT}{decided}": 1})
@@ -171,11 +175,11 @@ def accept_events(
         if seq is not None:
             deliveries += fan_out
             event_seqs += [seq] * len(fan_out)
-    made = iter(accept(tx, now, deliveries, path=path, producer=producer, event_seqs=event_seqs))
+    results = iter(accept(tx, now, deliveries, path=path, producer=producer, event_seqs=event_seqs))
     return [
-        PublishResult(event.event_id, AcceptResult.CREATED, tuple(next(made) for _ in fan_out))
+        PublishResult(event.event_id, AcceptResult.CREATED, tuple(next(results) for _ in fan_out))
         if seq is not None
-        else _published(tx, now, event, path=path, producer=producer)
+        else _handle_existing_event(tx, now, event, path=path, producer=producer)
         for (event, fan_out), seq in zip(events, seqs, strict=True)
     ]
 
@@ -184,10 +188,10 @@ def _accept_event_rows(
     tx: Tx, now: int, events: Sequence[tuple[EventToInsert, Sequence[NewDelivery]]]
 ) -> list[int | None]:
     """Insert events and return each one's seq, or None if it already exists."""
-    first = tx.rows(sql("event_next"))[0][0]
+    first_seq = tx.rows(sql("event_next"))[0][0]
     rows = [
         (
-            first + n,
+            first_seq + n,
             event.event_id,
             event.event_key,
             event.event_type,
@@ -206,39 +210,41 @@ def _accept_event_rows(
     return _insert_new(tx, sql("event_insert"), sql("event_find"), rows)
 
 
-def _insert_new(tx: Tx, statement: str, find: str, rows: Sequence[tuple[Any, ...]]) -> list[int | None]:
+def _insert_new(tx: Tx, statement: str, find_statement: str, rows: Sequence[tuple[Any, ...]]) -> list[int | None]:
     """Insert ``(seq, id, ...)`` rows and return each seq, or None if the ID already exists.
 
     There is only one writer, so callers can assign seqs by counting up from the current maximum.
     """
     if tx.many(statement, rows) == len(rows):
         return [row[0] for row in rows]
-    return [row[0] if tx.rows(find, (row[1],))[0][0] == row[0] else None for row in rows]
+    return [row[0] if tx.rows(find_statement, (row[1],))[0][0] == row[0] else None for row in rows]
 
 
-def _may_fail(tx: Tx, known: str, ids: Sequence[bytes]) -> bool:
+def _may_fail(tx: Tx, exists_query: str, ids: Sequence[bytes]) -> bool:
     """Return whether a call may need a rollback: an ID exists or appears twice, or a queue depth limit is set.
 
     Other calls skip the savepoint, which copies every modified page and accounts for a fifth of the cost.
     """
     return (
         len(set(ids)) < len(ids)
-        or bool(tx.rows(sql(known), (b"".join(ids),))[0][0])
+        or bool(tx.rows(sql(exists_query), (b"".join(ids),))[0][0])
         or bool(tx.rows(sql("ceilings"))[0][0])
     )
 
 
-def _published(tx: Tx, now: int, event: EventToInsert, *, path: str, producer: str) -> PublishResult:
+def _handle_existing_event(tx: Tx, now: int, event: EventToInsert, *, path: str, producer: str) -> PublishResult:
     """Record a duplicate or conflicting publish and return the existing event's deliveries."""
     event_seq, event_type, known_hash = tx.rows(sql("event_find"), (event.event_id,))[0]
-    same = known_hash == event.payload_hash and event_type == event.event_type
+    same_payload = known_hash == event.payload_hash and event_type == event.event_type
     repeats = [
-        _repeat(tx, now, seq, delivery_id, same=same, path=path, producer=producer)
+        _record_repeat(tx, now, seq, delivery_id, same_payload=same_payload, path=path, producer=producer)
         for seq, delivery_id in tx.rows(sql("event_deliveries"), (event_seq,))
     ]
-    if not same and not repeats:
+    if not same_payload and not repeats:
         count_unlisted_conflicts(tx, 1)
-    return PublishResult(event.event_id, AcceptResult.DUPLICATE if same else AcceptResult.CONFLICT, tuple(repeats))
+    return PublishResult(
+        event.event_id, AcceptResult.DUPLICATE if same_payload else AcceptResult.CONFLICT, tuple(repeats)
+    )
 
 
 def accept_all(tx: Tx, now: int, items: Sequence[NewDelivery], *, path: str, producer: str) -> list[EnqueueResult]:
@@ -246,23 +252,23 @@ def accept_all(tx: Tx, now: int, items: Sequence[NewDelivery], *, path: str, pro
 
     Conflicts are still recorded and returned, and a rejection is counted.
     """
-    undoable = _may_fail(tx, "identities_known", [item.delivery_id for item in items])
-    if undoable:
+    needs_savepoint = _may_fail(tx, "identities_known", [item.delivery_id for item in items])
+    if needs_savepoint:
         tx.run("SAVEPOINT redrive_accept")
     results = accept(tx, now, items, path=path, producer=producer)
     if any(result.decided is AcceptResult.CONFLICT for result in results):
         tx.run("ROLLBACK TO redrive_accept")
         note_conflicts(tx, now, results, path=path, producer=producer)
-    elif undoable and path != ENGINES_PATH and (refusal := admit(tx, now, _created(items, results))):
+    elif needs_savepoint and path != ENGINES_PATH and (refusal := admit(tx, now, _created_pairs(items, results))):
         tx.run("ROLLBACK TO redrive_accept")
         count_refused(tx, path)
         results = [EnqueueResult(0, item.delivery_id, AcceptResult.REFUSED, refusal) for item in items]
-    if undoable:
+    if needs_savepoint:
         tx.run("RELEASE redrive_accept")
     return results
 
 
-def _created(items: Iterable[NewDelivery], results: Iterable[EnqueueResult]) -> Iterator[tuple[NewDelivery, int]]:
+def _created_pairs(items: Iterable[NewDelivery], results: Iterable[EnqueueResult]) -> Iterator[tuple[NewDelivery, int]]:
     return (
         (item, result.seq)
         for item, result in zip(items, results, strict=True)
@@ -274,7 +280,7 @@ def note_conflicts(tx: Tx, now: int, results: Sequence[EnqueueResult], *, path: 
     """Record conflicts with existing deliveries after their batch was rolled back."""
     for result in results:
         if result.decided is AcceptResult.CONFLICT and tx.rows(sql("identity_find"), (result.delivery_id,)):
-            _repeat(tx, now, result.seq, result.delivery_id, same=False, path=path, producer=producer)
+            _record_repeat(tx, now, result.seq, result.delivery_id, same_payload=False, path=path, producer=producer)
 
 
 def count_unlisted_conflicts(tx: Tx, count: int) -> None:
@@ -286,8 +292,8 @@ def publish_all(
     tx: Tx, now: int, events: Sequence[EventToInsert], fan_out: FanOutOf, *, path: str, producer: str
 ) -> list[PublishResult]:
     """Publish all events, or none if one conflicts or a queue depth limit rejects the call."""
-    undoable = _may_fail(tx, "events_known", [event.event_id for event in events])
-    if undoable:
+    needs_savepoint = _may_fail(tx, "events_known", [event.event_id for event in events])
+    if needs_savepoint:
         tx.run("SAVEPOINT redrive_publish")
     accepted = list(zip(events, fan_out(tx, events), strict=True))
     results = accept_events(tx, now, accepted, path=path, producer=producer)
@@ -299,14 +305,14 @@ def publish_all(
                 if not result.deliveries:
                     count_unlisted_conflicts(tx, 1)
     elif (
-        undoable
+        needs_savepoint
         and path != ENGINES_PATH
         and (
             refusal := admit(
                 tx,
                 now,
                 chain.from_iterable(
-                    _created(fan_out, result.deliveries)
+                    _created_pairs(fan_out, result.deliveries)
                     for (_, fan_out), result in zip(accepted, results, strict=True)
                     if result.decided is AcceptResult.CREATED
                 ),
@@ -316,7 +322,7 @@ def publish_all(
         tx.run("ROLLBACK TO redrive_publish")
         count_refused(tx, path)
         results = [PublishResult(event.event_id, AcceptResult.REFUSED, (), refusal) for event in events]
-    if undoable:
+    if needs_savepoint:
         tx.run("RELEASE redrive_publish")
     return results
 

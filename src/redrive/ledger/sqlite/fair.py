@@ -109,14 +109,14 @@ class FairSelection:
         self._tx, self._now, self._turns, self._want = tx, now, turns, want
         self._without = json.dumps(without) if without else None
         self.gating = ClaimLimits(tx, now, want)
-        self._gated = False
+        self._has_limits = False
         self._hops = 0
-        self._barred: set[int] = set()
+        self._blocked_routes: set[int] = set()
         """Routes whose handler is blocked or at its limit."""
         self._candidates: dict[tuple[int, int, int, int], _Flow] = {}
-        self._idle: list[tuple[int, int, int, int]] = []
+        self._idle_flows: list[tuple[int, int, int, int]] = []
         """Active flows with no due deliveries."""
-        self._short: list[tuple[int, int, int, int]] = []
+        self._drained_flows: list[tuple[int, int, int, int]] = []
         """Flows with fewer due deliveries than their quota."""
         self.seqs: list[int] = []
         self.cut = False
@@ -126,333 +126,351 @@ class FairSelection:
     @property
     def _max_hops(self) -> int:
         """The maximum number of tenants and tenant queues that one claim examines."""
-        return HOPS if self._gated else HOPS + self._want
+        return HOPS if self._has_limits else HOPS + self._want
 
     @property
-    def _rest(self) -> int:
+    def _remaining(self) -> int:
         return self._want - len(self.seqs)
 
     def choose(self, routes: Sequence[int], wants: LaneDemand) -> None:
         """Fill ``seqs`` with due deliveries."""
-        gated, lines, self.solo, sleeper = self._look(routes)
-        if sleeper is not None and sleeper <= self._now:
+        has_limits, lines, self.solo, next_wake_at = self._read_queue_state(routes)
+        if next_wake_at is not None and next_wake_at <= self._now:
             self._tx.run(sql("fair_wake"), (self._now, WAKES))
-            gated, lines, self.solo, sleeper = self._look(routes)
-        self._gated = gated or self._without is not None
+            has_limits, lines, self.solo, next_wake_at = self._read_queue_state(routes)
+        self._has_limits = has_limits or self._without is not None
         # Serve replays and retries up to their quotas, then first attempts, then the capped lanes again.
-        there = [(route, lane) for route in routes for lane in (2, 1, 0) if [route, lane] in lines]
-        redrives, second = wants.redrive, wants.retry + wants.redrive
-        later = [line for line in there if line[1] == 0]
-        for line in [line for line in there if line[1] > 0]:
-            mine = self._rest
-            if any(lane < line[1] for _, lane in there):
-                mine = min(mine, redrives if line[1] == 2 else second)
-            if mine < self._rest:
-                later.append(line)
-            got = self._lane(line, mine)
-            second = max(0, second - got)
-            redrives = max(0, redrives - got) if line[1] == 2 else redrives
-        for line in later:
-            self._lane(line, self._rest)
-        short = self._idle if self._rest <= 0 else self._idle + self._short
-        if short:
-            self._tx.run(sql("fair_sleep"), (json.dumps(short), self._now))
-        self.cut = self.cut and self._rest > 0
-        if self._rest > 0:
-            sleeper = self._look(routes)[3] if short else sleeper
-            self.gating.opens(sleeper)
-            self.cut = self.cut or (sleeper is not None and sleeper <= self._now)
+        active_lines = [(route, lane) for route in routes for lane in (2, 1, 0) if [route, lane] in lines]
+        replay_quota, capped_quota = wants.redrive, wants.retry + wants.redrive
+        second_pass = [line for line in active_lines if line[1] == 0]
+        for line in [line for line in active_lines if line[1] > 0]:
+            quota = self._remaining
+            if any(lane < line[1] for _, lane in active_lines):
+                quota = min(quota, replay_quota if line[1] == 2 else capped_quota)
+            if quota < self._remaining:
+                second_pass.append(line)
+            selected_count = self._select_from_lane(line, quota)
+            capped_quota = max(0, capped_quota - selected_count)
+            replay_quota = max(0, replay_quota - selected_count) if line[1] == 2 else replay_quota
+        for line in second_pass:
+            self._select_from_lane(line, self._remaining)
+        flows_to_sleep = self._idle_flows if self._remaining <= 0 else self._idle_flows + self._drained_flows
+        if flows_to_sleep:
+            self._tx.run(sql("fair_sleep"), (json.dumps(flows_to_sleep), self._now))
+        self.cut = self.cut and self._remaining > 0
+        if self._remaining > 0:
+            next_wake_at = self._read_queue_state(routes)[3] if flows_to_sleep else next_wake_at
+            self.gating.opens(next_wake_at)
+            self.cut = self.cut or (next_wake_at is not None and next_wake_at <= self._now)
 
     def choose_solo(self, routes: Sequence[int]) -> None:
         """Fill ``seqs`` with deliveries that must run in an isolated process."""
-        self._gated = self._look(routes)[0]
+        self._has_limits = self._read_queue_state(routes)[0]
         for route in routes:
-            for seq in self._answer("fair_solo", (route, self._now, 256)):
-                if self._rest <= 0 or self.gating.bar is not None:
+            for seq in self._query_json("fair_solo", (route, self._now, 256)):
+                if self._remaining <= 0 or self.gating.bar is not None:
                     break
                 flow = _Flow(seq, 0, seqs=[seq])
-                if self._gated:
+                if self._has_limits:
                     self._load_limits([flow])
-                self._take(flow, 1)
-            if self._rest <= 0 or self.gating.bar == GateKind.ALL:
+                self._select_from_flow(flow, 1)
+            if self._remaining <= 0 or self.gating.bar == GateKind.ALL:
                 break
             self.gating.bar = None
 
-    def _look(self, routes: Sequence[int]) -> tuple[bool, list[list[int]], bool, int | None]:
-        gated, lines, solo, sleeper = self._answer("fair_look", (json.dumps(routes), self._now))
-        return bool(gated), lines, bool(solo), sleeper
+    def _read_queue_state(self, routes: Sequence[int]) -> tuple[bool, list[list[int]], bool, int | None]:
+        has_limits, lines, solo, next_wake_at = self._query_json("fair_look", (json.dumps(routes), self._now))
+        return bool(has_limits), lines, bool(solo), next_wake_at
 
-    def _answer(self, name: str, params: tuple[Any, ...]) -> Any:
+    def _query_json(self, name: str, params: tuple[Any, ...]) -> Any:
         return json.loads(self._tx.rows(sql(name), params)[0][0])
 
-    def _lane(self, line: Line, mine: int) -> int:
-        """Select up to ``mine`` due deliveries across the tenants in the queue ``line``, and return the count.
+    def _select_from_lane(self, line: Line, quota: int) -> int:
+        """Select up to ``quota`` due deliveries across the tenants in the queue ``line``, and return the count.
 
         Quota that one tenant or destination leaves unused goes to the others.
         """
-        before, end = len(self.seqs), len(self.seqs) + mine
-        if mine <= 0 or self._is_barred(line[0]):
+        count_before, target = len(self.seqs), len(self.seqs) + quota
+        if quota <= 0 or self._is_blocked(line[0]):
             return 0
-        more: list[_Flow] = []
-        unseen = self._in_turn(line, end, more)
-        self._fill(line, end, more)
-        if unseen and len(self.seqs) < end and self.gating.bar is None:
-            self._walk(line, end)
+        backlog_flows: list[_Flow] = []
+        has_unvisited = self._select_round_robin(line, target, backlog_flows)
+        self._fill_batch(line, target, backlog_flows)
+        if has_unvisited and len(self.seqs) < target and self.gating.bar is None:
+            self._scan_all_flows(line, target)
         if self.gating.bar == GateKind.HANDLER:
-            self._barred.add(line[0])
+            self._blocked_routes.add(line[0])
             self.gating.bar = None
-        return len(self.seqs) - before
+        return len(self.seqs) - count_before
 
-    def _is_barred(self, route: int) -> bool:
-        return route in self._barred or self.gating.bar is not None
+    def _is_blocked(self, route: int) -> bool:
+        return route in self._blocked_routes or self.gating.bar is not None
 
-    def _in_turn(self, line: Line, end: int, more: list[_Flow]) -> bool:
+    def _select_round_robin(self, line: Line, target: int, backlog_flows: list[_Flow]) -> bool:
         """Select deliveries from tenants by weighted round robin, resuming where the previous claim stopped.
 
         Returns whether any tenant's queue was left unvisited.
         """
-        whole = end - len(self.seqs)
-        last, left = self._turns.at.get(line, (-1, 0))
-        begin = last - (left > 0)  # resume an unfinished turn
-        spread = min(SPREAD if self._gated else WIDE, whole)
-        at, held, unseen, until = None, False, False, self._hops + self._max_hops - HOPS // 2
-        least = max(1, whole // (SPREAD if self._gated else WIDE))
-        for step, (shares, circle) in enumerate(self._circle(line, begin, spread, least)):
-            if not (circle or left or self._gated or self.seqs):
+        needed = target - len(self.seqs)
+        last_share, turn_left = self._turns.at.get(line, (-1, 0))
+        start_share = last_share - (turn_left > 0)  # resume an unfinished turn
+        spread = min(SPREAD if self._has_limits else WIDE, needed)
+        cursor, cursor_pinned, has_unvisited, hop_limit = None, False, False, self._hops + self._max_hops - HOPS // 2
+        min_quota = max(1, needed // (SPREAD if self._has_limits else WIDE))
+        for step, (shares, is_last_batch) in enumerate(self._tenant_batches(line, start_share, spread, min_quota)):
+            if not (is_last_batch or turn_left or self._has_limits or self.seqs):
                 heads = [seq for *_, seqs in shares for seq in seqs or ()]
-                if len(heads) == self._want == least * len(shares):
+                if len(heads) == self._want == min_quota * len(shares):
                     # Fast path: each tenant has one flow that fills its quota, and together they fill the claim.
                     self.seqs += heads
-                    at = (shares[-1][0], 0)
+                    cursor = (shares[-1][0], 0)
                     break
-            flows, some_left = self._flows(line, shares, max(1, spread // len(shares)), least)
-            unseen = unseen or some_left
+            flows, has_more_flows = self._next_flows(line, shares, max(1, spread // len(shares)), min_quota)
+            has_unvisited = has_unvisited or has_more_flows
             self._hops += len(shares) + len(flows)
-            self._weigh(line, flows)
+            self._ensure_limits_loaded(line, flows)
             by_share: dict[int, list[_Flow]] = {}
             for flow in flows:
                 by_share.setdefault(flow.share, []).append(flow)
-            ready = {share: fit for share, own in by_share.items() if (fit := [f for f in own if not f.closed])}
-            weights = {share: max(flow.weight for flow in own) for share, own in ready.items()}
-            resumed = left if last in weights else 0
-            if circle and step == 0:
-                turns, then = dealt(weights, last, resumed, self._passable(flows, end - len(self.seqs)))
+            ready_flows = {
+                share: open_flows
+                for share, group in by_share.items()
+                if (open_flows := [f for f in group if not f.closed])
+            }
+            weights = {share: max(flow.weight for flow in group) for share, group in ready_flows.items()}
+            resumed = turn_left if last_share in weights else 0
+            if is_last_batch and step == 0:
+                turns, next_cursor = dealt(
+                    weights, last_share, resumed, self._estimate_allowed(flows, target - len(self.seqs))
+                )
             else:
-                turns, then = {share: least * weight for share, weight in weights.items()}, None
-                turns |= {last: resumed} if resumed else {}
-            left = 0 if resumed else left
-            for share, own in ready.items():
-                for flow in own:
-                    flow.quota, flow.part = -(-turns[share] // len(own)), flow.weight / len(own)
-            self._read(line, [flow for own in ready.values() for flow in own])
-            for share, own in by_share.items():
-                if len(self.seqs) >= end:
+                turns, next_cursor = {share: min_quota * weight for share, weight in weights.items()}, None
+                turns |= {last_share: resumed} if resumed else {}
+            turn_left = 0 if resumed else turn_left
+            for share, tenant_flows in ready_flows.items():
+                for flow in tenant_flows:
+                    flow.quota, flow.part = -(-turns[share] // len(tenant_flows)), flow.weight / len(tenant_flows)
+            self._load_due(line, [flow for group in ready_flows.values() for flow in group])
+            for share, tenant_flows in by_share.items():
+                if len(self.seqs) >= target:
                     break
                 turn = turns.get(share, 0)
-                rest, denied = self._serve(line, own, turn, end, more)
-                then = None if rest else then
+                unused, denied = self._serve_tenant(line, tenant_flows, turn, target, backlog_flows)
+                next_cursor = None if unused else next_cursor
                 # Keep the cursor on a tenant that was throttled only because others just used up a shared limit.
-                held = held or (denied and rest == turn)
-                if not held:
-                    at = (share, rest if denied or len(self.seqs) >= end else 0)
-                held = held or denied
-            at = then or at
-            if len(self.seqs) >= end or self.gating.bar is not None:
+                cursor_pinned = cursor_pinned or (denied and unused == turn)
+                if not cursor_pinned:
+                    cursor = (share, unused if denied or len(self.seqs) >= target else 0)
+                cursor_pinned = cursor_pinned or denied
+            cursor = next_cursor or cursor
+            if len(self.seqs) >= target or self.gating.bar is not None:
                 break
-            if self._hops >= until and not circle:
-                unseen = True
+            if self._hops >= hop_limit and not is_last_batch:
+                has_unvisited = True
                 break
-        if at is not None:
-            self._turns.at[line] = at
-        return unseen
+        if cursor is not None:
+            self._turns.at[line] = cursor
+        return has_unvisited
 
-    def _serve(self, line: Line, own: list[_Flow], turn: int, end: int, more: list[_Flow]) -> tuple[int, bool]:
+    def _serve_tenant(
+        self, line: Line, tenant_flows: list[_Flow], turn: int, target: int, backlog_flows: list[_Flow]
+    ) -> tuple[int, bool]:
         """Select up to ``turn`` deliveries from one tenant's queues.
 
         Returns the unused part of ``turn``, and whether the tenant was throttled by a limit that this claim used up.
         """
-        denied, closed = False, all(flow.closed for flow in own)
-        rich: list[_Flow] = []
-        for flow in own:
-            asked, ends, idle = min(flow.quota, turn, end - len(self.seqs)), len(flow.seqs) < flow.read, not flow.seqs
-            count = self._take(flow, asked)
+        denied, all_blocked = False, all(flow.closed for flow in tenant_flows)
+        nonempty_flows: list[_Flow] = []
+        for flow in tenant_flows:
+            requested, is_drained, is_idle = (
+                min(flow.quota, turn, target - len(self.seqs)),
+                len(flow.seqs) < flow.read,
+                not flow.seqs,
+            )
+            count = self._select_from_flow(flow, requested)
             turn -= count
             denied = denied or (flow.denied and any(gate.used for gate in flow.limiting))
-            if flow.several and (count or closed or (asked > 0 and not denied)):
+            if flow.several and (count or all_blocked or (requested > 0 and not denied)):
                 self._turns.remember(line, flow.share, flow.flow)
             if not flow.closed and not flow.denied:
-                if ends:
-                    (self._idle if idle else self._short).append((*line, flow.share, flow.flow))
-                if flow.seqs or not ends:
-                    rich.append(flow)
-        if turn > 0 and len(self.seqs) < end and len(rich) < len(own):
+                if is_drained:
+                    (self._idle_flows if is_idle else self._drained_flows).append((*line, flow.share, flow.flow))
+                if flow.seqs or not is_drained:
+                    nonempty_flows.append(flow)
+        if turn > 0 and len(self.seqs) < target and len(nonempty_flows) < len(tenant_flows):
             # Give unused quota to the tenant's other flows.
-            before = len(self.seqs)
-            rich = self._give(line, rich, min(end, before + turn), even=True)
-            turn -= len(self.seqs) - before
-        more += rich
+            count_before = len(self.seqs)
+            nonempty_flows = self._distribute_quota(line, nonempty_flows, min(target, count_before + turn), even=True)
+            turn -= len(self.seqs) - count_before
+        backlog_flows += nonempty_flows
         return turn, denied
 
-    def _circle(self, line: Line, begin: int, spread: int, least: int) -> Iterator[tuple[list[Share], bool]]:
-        """Yield (tenants, is last batch) in growing batches, starting after tenant ``begin`` and wrapping once."""
-        after, around = begin, False
+    def _tenant_batches(
+        self, line: Line, start_share: int, batch_size: int, min_quota: int
+    ) -> Iterator[tuple[list[Share], bool]]:
+        """Yield (tenants, is last batch) in growing batches, starting after tenant ``start_share`` and wrapping once."""
+        after, has_wrapped = start_share, False
         while True:
-            found: list[Share] = []
+            batch: list[Share] = []
             while True:
-                shares = self._answer("fair_shares", (*line, after, spread - len(found), self._now, least))
-                found += [share for share in shares if not (around and share[0] > begin)]
-                if len(found) >= spread:
-                    circle = False
+                shares = self._query_json("fair_shares", (*line, after, batch_size - len(batch), self._now, min_quota))
+                batch += [share for share in shares if not (has_wrapped and share[0] > start_share)]
+                if len(batch) >= batch_size:
+                    is_last_batch = False
                     break
-                circle = around or begin < 0
-                if circle:
+                is_last_batch = has_wrapped or start_share < 0
+                if is_last_batch:
                     break
-                around, after = True, -1
-            if not found:
+                has_wrapped, after = True, -1
+            if not batch:
                 return
-            yield found, circle
-            if circle:
+            yield batch, is_last_batch
+            if is_last_batch:
                 return
-            after, spread = found[-1][0], max(spread, min(SPREAD, spread * 4))
+            after, batch_size = batch[-1][0], max(batch_size, min(SPREAD, batch_size * 4))
 
-    def _flows(self, line: Line, shares: Sequence[Share], most: int, least: int) -> tuple[list[_Flow], bool]:
-        """Return up to ``most`` queues per tenant, starting after the one served last, and whether more exist."""
-        found = [[first] if first == last else [] for _, first, last, _ in shares]
-        several = [(o, share[0]) for o, (share, own) in enumerate(zip(shares, found, strict=True)) if not own]
-        if several:
-            after = [(o, share, self._turns.flows.get((*line, share), -1), gates.FOREVER) for o, share in several]
-            for o, flow in sorted(self._answer("fair_flows", (*line, json.dumps(after), most))):
-                found[o].append(flow)
-            again = [(o, share, -1, until) for o, share, until, _ in after if until >= 0 and len(found[o]) <= most]
-            if again:
-                for o, flow in sorted(self._answer("fair_flows", (*line, json.dumps(again), most))):
-                    found[o].append(flow)
+    def _next_flows(self, line: Line, shares: Sequence[Share], limit: int, min_quota: int) -> tuple[list[_Flow], bool]:
+        """Return up to ``limit`` queues per tenant, starting after the one served last, and whether more exist."""
+        flow_ids = [[first] if first == last else [] for _, first, last, _ in shares]
+        multi_flow = [(i, share[0]) for i, (share, ids) in enumerate(zip(shares, flow_ids, strict=True)) if not ids]
+        if multi_flow:
+            cursors = [(i, share, self._turns.flows.get((*line, share), -1), gates.FOREVER) for i, share in multi_flow]
+            for i, flow in sorted(self._query_json("fair_flows", (*line, json.dumps(cursors), limit))):
+                flow_ids[i].append(flow)
+            wrapped = [
+                (i, share, -1, until) for i, share, until, _ in cursors if until >= 0 and len(flow_ids[i]) <= limit
+            ]
+            if wrapped:
+                for i, flow in sorted(self._query_json("fair_flows", (*line, json.dumps(wrapped), limit))):
+                    flow_ids[i].append(flow)
         flows = []
-        for (share, _, _, seqs), own in zip(shares, found, strict=True):
-            for number in own[:most]:
+        for (share, _, _, seqs), tenant_flow_ids in zip(shares, flow_ids, strict=True):
+            for number in tenant_flow_ids[:limit]:
                 flow = self._candidate(line, share, number)
                 flow.several = seqs is None
                 if seqs is not None and not flow.taken:
-                    flow.seqs, flow.read = seqs, least
+                    flow.seqs, flow.read = seqs, min_quota
                 flows.append(flow)
-        return flows, any(len(own) > most for own in found)
+        return flows, any(len(ids) > limit for ids in flow_ids)
 
     def _candidate(self, line: Line, share: int, flow: int) -> _Flow:
         key = (*line, share, flow)
         return self._candidates.get(key) or self._candidates.setdefault(key, _Flow(share, flow))
 
-    def _walk(self, line: Line, end: int) -> None:
+    def _scan_all_flows(self, line: Line, target: int) -> None:
         """Scan every tenant's queues for deliveries to claim, resuming where the previous scan stopped."""
         walk = self._turns.walks.setdefault(line, _TenantScan())
         if walk.origin is None:
             walk.origin, walk.around, walk.look_at = walk.at, False, None
-        before, complete = len(self.seqs), False
-        while len(self.seqs) < end and self.gating.bar is None and not complete:
+        count_before, is_complete = len(self.seqs), False
+        while len(self.seqs) < target and self.gating.bar is None and not is_complete:
             if self._hops >= self._max_hops:
                 self.cut = True
                 break
-            places: list[Place] = [(s, f) for s, f in self._answer("fair_walk", (*line, *walk.at, 2 * SPREAD))]
+            places: list[Place] = [(s, f) for s, f in self._query_json("fair_walk", (*line, *walk.at, 2 * SPREAD))]
             self._hops += max(1, len(places))
-            was_around, ended = walk.around, bool(places) and places[-1][0] is None
-            if ended:
+            had_wrapped, reached_end = walk.around, bool(places) and places[-1][0] is None
+            if reached_end:
                 places.pop()
-                complete, walk.around = was_around or walk.origin == BEGINNING, True
-            if was_around:
+                is_complete, walk.around = had_wrapped or walk.origin == BEGINNING, True
+            if had_wrapped:
                 within = [place for place in places if place <= walk.origin]
-                complete, places = complete or len(within) < len(places), within
-            walk.at = BEGINNING if ended else places[-1] if places else walk.at
-            there = [self._candidate(line, *place) for place in places]
-            self._weigh(line, there)
-            fit = [flow for flow in there if not (flow.closed or flow.denied or (flow.read and not flow.seqs))]
-            for flow in fit:
-                flow.quota = -(-(end - len(self.seqs)) // len(fit))
-            self._read(line, fit)
-            more: list[_Flow] = []
-            for flow in fit:
-                if len(self.seqs) < end:
-                    self._serve(line, [flow], flow.quota, end, more)
-                    walk.at = (flow.share, flow.flow) if len(self.seqs) >= end else walk.at
-            self._fill(line, end, more)
-        if len(self.seqs) > before or complete:
+                is_complete, places = is_complete or len(within) < len(places), within
+            walk.at = BEGINNING if reached_end else places[-1] if places else walk.at
+            candidates = [self._candidate(line, *place) for place in places]
+            self._ensure_limits_loaded(line, candidates)
+            eligible = [
+                flow for flow in candidates if not (flow.closed or flow.denied or (flow.read and not flow.seqs))
+            ]
+            for flow in eligible:
+                flow.quota = -(-(target - len(self.seqs)) // len(eligible))
+            self._load_due(line, eligible)
+            backlog_flows: list[_Flow] = []
+            for flow in eligible:
+                if len(self.seqs) < target:
+                    self._serve_tenant(line, [flow], flow.quota, target, backlog_flows)
+                    walk.at = (flow.share, flow.flow) if len(self.seqs) >= target else walk.at
+            self._fill_batch(line, target, backlog_flows)
+        if len(self.seqs) > count_before or is_complete:
             walk.origin = None
         self.gating.opens(walk.look_at)
         walk.look_at = self.gating.look_at
 
-    def _read(self, line: Line, flows: Sequence[_Flow]) -> None:
+    def _load_due(self, line: Line, flows: Sequence[_Flow]) -> None:
         """Load the next due deliveries of each queue in ``flows``, up to that queue's quota."""
-        alike: dict[tuple[int, int], list[_Flow]] = {}
+        groups: dict[tuple[int, int], list[_Flow]] = {}
         for flow in flows:
             if flow.quota > flow.read:
-                alike.setdefault((flow.quota, flow.taken), []).append(flow)
-        for (quota, taken), own in alike.items():
-            asked = json.dumps([(flow.share, flow.flow) for flow in own])
-            answer = self._answer("fair_take", (*line, asked, self._now, quota, taken))
-            for flow, seqs in zip(own, answer, strict=True):
+                groups.setdefault((flow.quota, flow.taken), []).append(flow)
+        for (quota, offset), group in groups.items():
+            keys_json = json.dumps([(flow.share, flow.flow) for flow in group])
+            results = self._query_json("fair_take", (*line, keys_json, self._now, quota, offset))
+            for flow, seqs in zip(group, results, strict=True):
                 flow.seqs, flow.read = seqs, quota
 
-    def _weigh(self, line: Line, flows: Sequence[_Flow]) -> None:
+    def _ensure_limits_loaded(self, line: Line, flows: Sequence[_Flow]) -> None:
         """Load the limits and tenant weight of each queue not yet checked, by looking up its first due delivery."""
-        new = [flow for flow in flows if not flow.judged] if self._gated else []
-        if new:
-            for flow in new:
+        new_flows = [flow for flow in flows if not flow.judged] if self._has_limits else []
+        if new_flows:
+            for flow in new_flows:
                 flow.quota = 1
-            self._read(line, new)
-            self._load_limits([flow for flow in new if flow.seqs])
+            self._load_due(line, new_flows)
+            self._load_limits([flow for flow in new_flows if flow.seqs])
 
     def _load_limits(self, flows: Sequence[_Flow]) -> None:
         heads = [flow.seqs[0] for flow in flows]
-        left_out = self._answer("fair_without", (json.dumps(heads), self._without)) if self._without else ()
-        for flow, own in zip(flows, self.gating.over(heads), strict=True):
-            flow.judged, flow.closed = True, self.gating.shut(own) or flow.seqs[0] in left_out
-            flow.limiting = [gate for gate in own if gate.limits]
-            flow.weight = max((gate.weight for gate in own if gate.kind == GateKind.TENANT), default=1)
+        excluded_seqs = self._query_json("fair_without", (json.dumps(heads), self._without)) if self._without else ()
+        for flow, flow_gates in zip(flows, self.gating.over(heads), strict=True):
+            flow.judged, flow.closed = True, self.gating.shut(flow_gates) or flow.seqs[0] in excluded_seqs
+            flow.limiting = [gate for gate in flow_gates if gate.limits]
+            flow.weight = max((gate.weight for gate in flow_gates if gate.kind == GateKind.TENANT), default=1)
 
-    def _passable(self, flows: Sequence[_Flow], rest: int) -> int:
-        """Estimate how many deliveries, up to ``rest``, the rate and concurrency limits let these queues start."""
-        tight: dict[int, int] = {}
+    def _estimate_allowed(self, flows: Sequence[_Flow], wanted_count: int) -> int:
+        """Estimate how many deliveries, up to ``wanted_count``, the rate and concurrency limits let these queues start."""
+        tightest_limits: dict[int, int] = {}
         for flow in flows:
             if not flow.closed and not flow.limiting:
-                return rest
+                return wanted_count
             for gate in () if flow.closed else [min(flow.limiting, key=lambda gate: gate.left)]:
-                tight[gate.gate] = gate.left
-        return max(1, min(rest, sum(tight.values())))
+                tightest_limits[gate.gate] = gate.left
+        return max(1, min(wanted_count, sum(tightest_limits.values())))
 
-    def _take(self, flow: _Flow, most: int) -> int:
-        """Select up to ``most`` of the deliveries loaded from one queue, within its limits, and return the count."""
+    def _select_from_flow(self, flow: _Flow, limit: int) -> int:
+        """Select up to ``limit`` of the deliveries loaded from one queue, within its limits, and return the count."""
         flow.denied = False
-        if flow.closed or most <= 0 or not flow.seqs:
+        if flow.closed or limit <= 0 or not flow.seqs:
             return 0
-        taken = flow.seqs[:most]
+        selected_seqs = flow.seqs[:limit]
         if flow.limiting:
-            allowed = self.gating.permitted(flow.limiting, len(taken))
-            flow.denied = allowed < len(taken)
-            taken = taken[:allowed]
-            self.gating.take(flow.limiting, taken)
-        count = len(taken)
+            allowed = self.gating.permitted(flow.limiting, len(selected_seqs))
+            flow.denied = allowed < len(selected_seqs)
+            selected_seqs = selected_seqs[:allowed]
+            self.gating.take(flow.limiting, selected_seqs)
+        count = len(selected_seqs)
         flow.seqs, flow.read, flow.taken = flow.seqs[count:], flow.read - count, flow.taken + count
-        self.seqs += taken
+        self.seqs += selected_seqs
         return count
 
-    def _fill(self, line: Line, end: int, more: list[_Flow]) -> None:
+    def _fill_batch(self, line: Line, target: int, backlog_flows: list[_Flow]) -> None:
         """Fill the rest of the worker's batch from the queues that still have due deliveries."""
         for even in (True, True, False):
-            if len(self.seqs) < end and more:
-                more = self._give(line, more, end, even=even)
+            if len(self.seqs) < target and backlog_flows:
+                backlog_flows = self._distribute_quota(line, backlog_flows, target, even=even)
 
-    def _give(self, line: Line, flows: list[_Flow], end: int, *, even: bool) -> list[_Flow]:
+    def _distribute_quota(self, line: Line, flows: list[_Flow], target: int, *, even: bool) -> list[_Flow]:
         """Select more deliveries from these queues, and return the queues that may be able to supply more.
 
         The remaining slots are divided by tenant weight if ``even`` is set, and otherwise filled greedily.
         """
-        rest, parts = end - len(self.seqs), sum(flow.part for flow in flows)
+        needed, total_weight = target - len(self.seqs), sum(flow.part for flow in flows)
         for flow in flows:
-            flow.quota = math.ceil(rest * flow.part / parts) if even else rest
-        self._read(line, flows)
-        left = []
+            flow.quota = math.ceil(needed * flow.part / total_weight) if even else needed
+        self._load_due(line, flows)
+        nonempty_flows = []
         for flow in flows:
-            ends, turn = len(flow.seqs) < flow.read, min(flow.quota, end - len(self.seqs))
-            if self._take(flow, turn) and len(self.seqs) >= end:
+            is_drained, turn = len(flow.seqs) < flow.read, min(flow.quota, target - len(self.seqs))
+            if self._select_from_flow(flow, turn) and len(self.seqs) >= target:
                 self._turns.at[line] = (flow.share, 0)
-            if not flow.denied and (flow.seqs or not ends):
-                left.append(flow)
-        return left
+            if not flow.denied and (flow.seqs or not is_drained):
+                nonempty_flows.append(flow)
+        return nonempty_flows

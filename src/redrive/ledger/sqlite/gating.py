@@ -61,8 +61,8 @@ class ClaimLimits:
 
     def __init__(self, tx: RawTx, now: int, want: int) -> None:
         self._tx, self._now, self._want = tx, now, want
-        self._known: dict[int, GateRow] = {}
-        self._under: list[tuple[int, Sequence[GateRow]]] = []
+        self._gate_rows: dict[int, GateRow] = {}
+        self._selected: list[tuple[int, Sequence[GateRow]]] = []
         """The selected deliveries, each with the limits it counts against."""
         self.closed = False
         """Whether any delivery was blocked or throttled."""
@@ -74,23 +74,27 @@ class ClaimLimits:
 
     def over(self, seqs: Sequence[int]) -> list[list[GateRow]]:
         """Return the limit scopes of each delivery, with their remaining capacity computed."""
-        found: list[list[GateRow]] = [[] for _ in seqs]
-        for o, *columns in json.loads(self._tx.rows(sql("gates_over"), (json.dumps(seqs),))[0][0]):
-            found[o].append(self._known.get(columns[0]) or self._known.setdefault(columns[0], GateRow(*columns)))
-        unknown = {g.gate: g for own in found for g in own if g.limits and g.room < 0 and not g.closed_until(self._now)}
-        if unknown:
-            self._rooms(list(unknown.values()))
-        return found
+        scopes: list[list[GateRow]] = [[] for _ in seqs]
+        for index, *columns in json.loads(self._tx.rows(sql("gates_over"), (json.dumps(seqs),))[0][0]):
+            scopes[index].append(
+                self._gate_rows.get(columns[0]) or self._gate_rows.setdefault(columns[0], GateRow(*columns))
+            )
+        unmeasured = {
+            g.gate: g for rows in scopes for g in rows if g.limits and g.room < 0 and not g.closed_until(self._now)
+        }
+        if unmeasured:
+            self._compute_capacity(list(unmeasured.values()))
+        return scopes
 
     def shut(self, own: Sequence[GateRow]) -> bool:
         """Return whether a pause, block or circuit breaker applies, and record when to try again."""
-        closed = [(until, gate) for gate in own if (until := gate.closed_until(self._now))]
-        if not closed:
+        blocks = [(until, gate) for gate in own if (until := gate.closed_until(self._now))]
+        if not blocks:
             return False
         self.closed = True
-        for _, gate in closed:
-            self._barred(gate)
-        self.opens(max(until for until, _ in closed))
+        for _, gate in blocks:
+            self._mark_route_blocked(gate)
+        self.opens(max(until for until, _ in blocks))
         return True
 
     def opens(self, at: int | None) -> None:
@@ -104,76 +108,76 @@ class ClaimLimits:
         if allowed < wanted:
             for gate in limiting:
                 if gate.left <= allowed:
-                    self._spent(gate, allowed)
+                    self._mark_exhausted(gate, allowed)
         return allowed
 
     def take(self, limiting: Sequence[GateRow], seqs: Sequence[int]) -> None:
         """Count selected deliveries against their limits."""
-        self._under += [(seq, limiting) for seq in seqs]
+        self._selected += [(seq, limiting) for seq in seqs]
         for gate in limiting:
             gate.used += len(seqs)
 
     def charge(self, until: int) -> frozenset[int]:
         """Persist the claim's rate tokens, concurrency permits and circuit breaker probes. Return the probes' seqs."""
         tx, now = self._tx, self._now
-        places, probes = [], set()
-        for gate in self._known.values():
+        permits, probes = [], set()
+        for gate in self._gate_rows.values():
             if gate.used and gate.interval_ns is not None:
                 tx.run(sql("gate_spend"), (gate.gate, gates.spent(gate.tat_ns, gate.interval_ns, now, gate.used)))
-        for seq, limiting in self._under:
+        for seq, limiting in self._selected:
             for gate in limiting:
                 if gate.concurrency is not None:
-                    places.append((gate.gate, seq))
+                    permits.append((gate.gate, seq))
                 if gate.breaker != Breaker.CLOSED:
                     kind, name = tx.rows(sql("gate_probe"), (gate.gate, seq, until, now))[0]
-                    why = "cooldown ended: sending a trial delivery"
-                    tx.run(sql("gate_event_insert"), (now, until, kind, name, "half_open", why))
+                    reason = "cooldown ended: sending a trial delivery"
+                    tx.run(sql("gate_event_insert"), (now, until, kind, name, "half_open", reason))
                     probes.add(seq)
-        if places:
-            tx.run(sql("permits_take"), (json.dumps(places),))
+        if permits:
+            tx.run(sql("permits_take"), (json.dumps(permits),))
         return frozenset(probes)
 
-    def _rooms(self, limiting: Sequence[GateRow]) -> None:
+    def _compute_capacity(self, limiting: Sequence[GateRow]) -> None:
         """Compute how many more leases each scope allows now."""
-        held = self._held([gate for gate in limiting if gate.concurrency is not None])
+        permits_in_use = self._held([gate for gate in limiting if gate.concurrency is not None])
         for gate in limiting:
             gate.room = 1 if gate.breaker != Breaker.CLOSED else self._want
             if gate.interval_ns is not None:
                 gate.room = min(gate.room, gates.tokens(gate.tat_ns, gate.interval_ns, gate.burst, self._now))
             if gate.concurrency is not None:
-                gate.room = min(gate.room, max(0, gate.concurrency - held[gate.gate]))
+                gate.room = min(gate.room, max(0, gate.concurrency - permits_in_use[gate.gate]))
 
-    def _held(self, counting: Sequence[GateRow]) -> dict[int, int]:
+    def _held(self, limited_gates: Sequence[GateRow]) -> dict[int, int]:
         """Count concurrency permits in use. Near the limit, first revoke the permits of expired leases permanently."""
-        if not counting:
+        if not limited_gates:
             return {}
-        held = dict.fromkeys([gate.gate for gate in counting], 0)
-        held.update(self._tx.rows(sql("permits_held"), (json.dumps(list(held)),)))
-        tight = [gate.gate for gate in counting if (gate.concurrency or 0) < held[gate.gate] + self._want]
-        if tight:
-            asked = json.dumps(tight)
-            self._tx.run(sql("permits_prune"), (asked,))
-            self._tx.run(sql("permits_give_away"), (asked, self._now))
-            held.update(dict.fromkeys(tight, 0))
-            held.update(self._tx.rows(sql("permits_held"), (asked,)))
-        return held
+        in_use = dict.fromkeys([gate.gate for gate in limited_gates], 0)
+        in_use.update(self._tx.rows(sql("permits_held"), (json.dumps(list(in_use)),)))
+        near_limit = [gate.gate for gate in limited_gates if (gate.concurrency or 0) < in_use[gate.gate] + self._want]
+        if near_limit:
+            gates_json = json.dumps(near_limit)
+            self._tx.run(sql("permits_prune"), (gates_json,))
+            self._tx.run(sql("permits_give_away"), (gates_json, self._now))
+            in_use.update(dict.fromkeys(near_limit, 0))
+            in_use.update(self._tx.rows(sql("permits_held"), (gates_json,)))
+        return in_use
 
-    def _spent(self, gate: GateRow, about: int) -> None:
+    def _mark_exhausted(self, gate: GateRow, extra_used: int) -> None:
         """Record that a rate or concurrency limit is exhausted, and when the worker should try again.
 
-        ``about`` is the number of deliveries that this claim is about to lease but has not counted yet.
+        ``extra_used`` is the number of deliveries that this claim is about to lease but has not counted yet.
         """
         self.closed = True
-        at = self._now + PLACE_US
+        retry_at = self._now + PLACE_US
         if gate.interval_ns is not None:
-            tat = gates.spent(gate.tat_ns, gate.interval_ns, self._now, gate.used + about)
+            tat = gates.spent(gate.tat_ns, gate.interval_ns, self._now, gate.used + extra_used)
             if not gates.tokens(tat, gate.interval_ns, gate.burst, self._now):
-                wanted = gates.chunk(gate.interval_ns, gate.burst)
-                at = gates.refilled_at(tat, gate.interval_ns, gate.burst, wanted)
-        self.opens(at)
+                token_count = gates.chunk(gate.interval_ns, gate.burst)
+                retry_at = gates.refilled_at(tat, gate.interval_ns, gate.burst, token_count)
+        self.opens(retry_at)
         self.full = self.full or gate.concurrency is not None
-        self._barred(gate)
+        self._mark_route_blocked(gate)
 
-    def _barred(self, gate: GateRow) -> None:
+    def _mark_route_blocked(self, gate: GateRow) -> None:
         if gate.kind in WIDE and self.bar != GateKind.ALL:
             self.bar = gate.kind

@@ -17,17 +17,17 @@ from typing import Final
 from redrive.errors import InvalidInput, LedgerError
 from redrive.process import fork
 
-_FILE: Final = (510, 0x40000002)
-_MEMORY: Final = (1, 128)
+_FILE_LOCK_RANGE: Final = (510, 0x40000002)
+_SHM_LOCK_RANGE: Final = (1, 128)
 """Length and offset of the shared locks that each WAL connection holds on the database and ``-shm`` files.
 
 See https://www.sqlite.org/src/file/src/os.h and https://www.sqlite.org/walformat.html.
 """
-_WRITER: Final = 120
+_WRITE_LOCK_OFFSET: Final = 120
 """Offset of the write lock in the ``-shm`` file."""
-_FLOCK: Final = "hhqqi4x"
+_FLOCK_FORMAT: Final = "hhqqi4x"
 """``struct flock`` on 64-bit Linux: type, whence, start, length, owner."""
-_HANDLES: Final = "/dev/fd"
+_FD_DIRECTORY: Final = "/dev/fd"
 NOBODY: Final = 0
 INSTEAD: Final = (
     "close your SQLite connections before forking (with SQLAlchemy: engine.dispose()), or start the process with "
@@ -40,7 +40,7 @@ def hold_inherited_locks(path: Path) -> None:
 
     This has no effect if no connection was inherited.
     """
-    for file, (length, start) in ((path, _FILE), (_shm_path(path), _MEMORY)):
+    for file, (length, start) in ((path, _FILE_LOCK_RANGE), (_shm_path(path), _SHM_LOCK_RANGE)):
         for handle in _descriptors(file):
             with contextlib.suppress(OSError):  # another process is about to delete the file
                 fcntl.lockf(handle, fcntl.LOCK_SH | fcntl.LOCK_NB, length, start)
@@ -53,7 +53,7 @@ def check_inherited(path: Path) -> None:
     stale if the parent has closed the database since the fork.
     """
     hold_inherited_locks(path)
-    if Path(_HANDLES).is_dir() and not _descriptors(_shm_path(path)):
+    if Path(_FD_DIRECTORY).is_dir() and not _descriptors(_shm_path(path)):
         raise LedgerError(f"ledger {path}: this process was forked while a connection to it was open", hint=INSTEAD)
 
 
@@ -62,7 +62,7 @@ def check_begun_here(path: Path) -> None:
 
     Call this while SQLite considers this process to hold the write lock.
     """
-    if fork.forked() and _writer(path) not in (os.getpid(), None):
+    if fork.forked() and _write_lock_owner(path) not in (os.getpid(), None):
         raise InvalidInput(
             "the connection's transaction began before this process was forked and belongs to the parent process",
             param="connection",
@@ -72,20 +72,20 @@ def check_begun_here(path: Path) -> None:
 
 def check_lock(path: Path) -> None:
     """Raise :class:`LedgerError` if a write lock timeout was caused by a transaction inherited through a fork."""
-    if fork.forked() and _writer(path) == NOBODY:
+    if fork.forked() and _write_lock_owner(path) == NOBODY:
         raise LedgerError(
             f"ledger {path} is permanently locked in this process, which was forked while a transaction was open",
             hint=INSTEAD,
         )
 
 
-def _writer(path: Path) -> int | None:
+def _write_lock_owner(path: Path) -> int | None:
     """Return the PID holding the write lock, :data:`NOBODY` if it is free, or None if unknown (as outside Linux)."""
     if not hasattr(fcntl, "F_OFD_GETLK") or struct.calcsize("P") != 8:
         return None
     for handle in _descriptors(_shm_path(path)):
-        asked = struct.pack(_FLOCK, fcntl.F_WRLCK, os.SEEK_SET, _WRITER, 1, 0)
-        kind, _, _, _, owner = struct.unpack(_FLOCK, fcntl.fcntl(handle, fcntl.F_OFD_GETLK, asked))
+        lock_query = struct.pack(_FLOCK_FORMAT, fcntl.F_WRLCK, os.SEEK_SET, _WRITE_LOCK_OFFSET, 1, 0)
+        kind, _, _, _, owner = struct.unpack(_FLOCK_FORMAT, fcntl.fcntl(handle, fcntl.F_OFD_GETLK, lock_query))
         return NOBODY if kind == fcntl.F_UNLCK else int(owner)
     return None
 
@@ -97,13 +97,13 @@ def _shm_path(path: Path) -> Path:
 def _descriptors(file: Path) -> list[int]:
     """Return this process's open file descriptors for ``file``."""
     try:
-        wanted = file.stat()
-        names = [entry.name for entry in Path(_HANDLES).iterdir()]
+        file_stat = file.stat()
+        names = [entry.name for entry in Path(_FD_DIRECTORY).iterdir()]
     except OSError:
         return []
-    found = []
+    descriptors = []
     for handle in map(int, names):
         with contextlib.suppress(OSError):  # the descriptor used for the listing is already closed
-            if os.path.samestat(os.fstat(handle), wanted):
-                found.append(handle)
-    return found
+            if os.path.samestat(os.fstat(handle), file_stat):
+                descriptors.append(handle)
+    return descriptors

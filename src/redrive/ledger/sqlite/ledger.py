@@ -30,15 +30,15 @@ from redrive.domain.ports import (
 from redrive.domain.worker_report import WorkerReport
 from redrive.errors import LedgerError, LedgerReadOnly
 from redrive.ledger.base import EnqueueRequest, MergingEnqueueRequest, PublishRequest, WriteRequest
-from redrive.ledger.lifecycle import reap as reaping
-from redrive.ledger.lifecycle import worker_report as reporting
+from redrive.ledger.lifecycle import reap as reaper
+from redrive.ledger.lifecycle import worker_report
 from redrive.ledger.lifecycle.cancelled_claims import AbandonedClaims
 from redrive.ledger.lifecycle.merge import accept_merging
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.migrate import SchemaMigration
-from redrive.ledger.sqlite import close as closing
+from redrive.ledger.sqlite import close as bulk_close
 from redrive.ledger.sqlite import enqueue, migrate
-from redrive.ledger.sqlite import reserve as reserving
+from redrive.ledger.sqlite import reserve as reservations
 from redrive.ledger.sqlite.callers import run_in, run_in_async
 from redrive.ledger.sqlite.clock import LedgerClock
 from redrive.ledger.sqlite.connect import connect, connect_ledger, identify, path_of, translated
@@ -55,8 +55,8 @@ from redrive.process.fork import GATE
 
 T = TypeVar("T")
 R = TypeVar("R")
-_READERS = 4
-_HINTS: Final = frozenset({"enqueue", "operator"})
+_MAX_READERS = 4
+_WAKEUP_POINTS: Final = frozenset({"enqueue", "operator"})
 
 
 def create(
@@ -77,9 +77,9 @@ def create(
         if identify(conn, path):
             migrate.check_environment(conn, path, environment)  # fail before changing anything
         now = (clock or LedgerClock()).estimate()
-        steps = migrate.apply(conn, path, now, environment, finish=finish, force=force)
+        applied = migrate.apply(conn, path, now, environment, finish=finish, force=force)
         migrate.check_environment(conn, path, environment)
-        return steps
+        return applied
 
 
 class SqliteLedger:
@@ -142,22 +142,22 @@ class SqliteLedger:
     # Enqueueing and publishing.
 
     def take(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
-        return self.transact_sync(_taking(order, rejected), "enqueue")
+        return self.transact_sync(_write_operation(order, rejected), "enqueue")
 
     async def take_async(self, order: WriteRequest[R], rejected: Mapping[str, int]) -> R:
-        return await self.transact(_taking(order, rejected), "enqueue")
+        return await self.transact(_write_operation(order, rejected), "enqueue")
 
     def take_parts(self, parts: Callable[[], Iterable[EnqueueRequest]]) -> None:
         """Decline, because preparing jobs inside the transaction would block every other writer."""
 
     def take_in(self, connection: Any, order: WriteRequest[R]) -> R:
-        return self.run_in(connection, _taking(order, {}))
+        return self.run_in(connection, _write_operation(order, {}))
 
     async def take_in_async(self, connection: Any, order: WriteRequest[R]) -> R:
-        return await self.run_in_async(connection, _taking(order, {}))
+        return await self.run_in_async(connection, _write_operation(order, {}))
 
     def take_own(self, tx: AnyTx, now: int, order: WriteRequest[R]) -> R:
-        return _taking(order, {})(tx, now)
+        return _write_operation(order, {})(tx, now)
 
     def accept_own(self, tx: AnyTx, now: int, items: Sequence[NewDelivery]) -> list[EnqueueResult]:
         return enqueue.accept(tx, now, items, path=ENGINES_PATH, producer=ENGINES_PATH)
@@ -174,7 +174,7 @@ class SqliteLedger:
 
     def subscribe(self, listener: Callable[[], None]) -> Callable[[], None]:
         def committed(point: str) -> None:
-            if point in _HINTS:
+            if point in _WAKEUP_POINTS:
                 listener()
 
         self.writer.on_commit.append(committed)
@@ -209,7 +209,7 @@ class SqliteLedger:
                     finally:
                         conn.execute("ROLLBACK")
             finally:
-                if self._closed or len(self._readers) >= _READERS:
+                if self._closed or len(self._readers) >= _MAX_READERS:
                     conn.close()
                 else:
                     self._readers.append(conn)
@@ -220,7 +220,7 @@ class SqliteLedger:
     async def read(self, query: Callable[[Tx], T]) -> T:
         """Run :meth:`read_sync` in a thread."""
         if self._pool is None:
-            self._pool = ThreadPoolExecutor(_READERS, thread_name_prefix="redrive-reader")
+            self._pool = ThreadPoolExecutor(_MAX_READERS, thread_name_prefix="redrive-reader")
         return await asyncio.get_running_loop().run_in_executor(self._pool, self.read_sync, query)
 
     # domain.ports.WorkLedger
@@ -257,11 +257,13 @@ class SqliteLedger:
             return ClaimResult([], [])
         turns = self._turns.setdefault(worker, SqliteRotation())
         order = turns.rota.order(routes, wants)
-        numbers = [identity.route_of(*route) for route in order]
+        route_ids = [identity.route_of(*route) for route in order]
 
         def operation(tx: RawTx, now: int) -> ClaimResult:
             workers.require_registered(tx, worker)
-            claimed = reserving.reserve(tx, now, worker, numbers, wants, lease_us, turns, solo=solo, without=without)
+            claimed = reservations.reserve(
+                tx, now, worker, route_ids, wants, lease_us, turns, solo=solo, without=without
+            )
             turns.rota.served(order, wants, claimed.leases)
             granted(claimed.leases)
             return claimed
@@ -270,20 +272,20 @@ class SqliteLedger:
         return await self._leftovers.wait(worker, claim)
 
     async def report(self, worker: int, report: WorkerReport, rules: BreakerRules) -> frozenset[str]:
-        return await self.transact(lambda tx, now: reporting.report(tx, now, worker, report, rules), "report")
+        return await self.transact(lambda tx, now: worker_report.report(tx, now, worker, report, rules), "report")
 
     async def leftover(self, worker: int) -> list[Lease]:
         return await self._leftovers.take(worker)
 
     async def close_attempts(self, worker: int, closings: Sequence[AttemptCompletion]) -> list[CompletionStatus]:
-        return await self.writer.run(lambda tx, now: closing.close(tx, now, worker, closings), "close")
+        return await self.writer.run(lambda tx, now: bulk_close.close(tx, now, worker, closings), "close")
 
     async def extend(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> set[int]:
-        return await self.writer.run(lambda tx, now: reserving.extend(tx, now, worker, leases, lease_us), "extend")
+        return await self.writer.run(lambda tx, now: reservations.extend(tx, now, worker, leases, lease_us), "extend")
 
     def extend_sync(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> RenewalResult:
         """Extend leases synchronously, for the heartbeat thread."""
-        operation = partial(_extending, worker, leases, lease_us)
+        operation = partial(_extend_operation, worker, leases, lease_us)
         return RenewalResult(self.transact_sync(operation, "extend"))
 
     async def reap(
@@ -293,13 +295,13 @@ class SqliteLedger:
         routes: Iterable[tuple[str, int]],
         lost_by: Callable[[int], int] = at_once,
     ) -> ReapResult:
-        own = frozenset(routes)
+        own_routes = frozenset(routes)
 
         def operation(tx: RawTx, now: int) -> ReapResult:
-            known = set(own)
+            known_routes = set(own_routes)
             for (text,) in tx.rows(sql("worker_live"), (now - LIVE_US,)):
-                known.update((handler, version) for handler, version in json.loads(text))
-            return reaping.reap(tx, now, limit, u, frozenset(known), lost_by)
+                known_routes.update((handler, version) for handler, version in json.loads(text))
+            return reaper.reap(tx, now, limit, u, frozenset(known_routes), lost_by)
 
         return await self.writer.run(operation, "reap")
 
@@ -308,17 +310,17 @@ class SqliteLedger:
         return await self.read(lambda tx: bool(tx.rows(sql("reap_due"), (self._now_in(tx),))[0][0]))
 
     async def next_due(self, routes: Sequence[tuple[str, int]], after: int = -1) -> int | None:
-        numbers = [identity.route_of(*route) for route in routes]
+        route_ids = [identity.route_of(*route) for route in routes]
 
         def query(tx: Tx) -> int | None:
-            times = [tx.rows(sql("next_due"), (number, after))[0][0] for number in numbers]
+            times = [tx.rows(sql("next_due"), (route_id, after))[0][0] for route_id in route_ids]
             return min((at for at in times if at is not None), default=None)
 
         return await self.read(query)
 
     async def outstanding(self, routes: Sequence[tuple[str, int]]) -> bool:
-        numbers = [identity.route_of(*route) for route in routes]
-        return await self.read(lambda tx: any(tx.rows(sql("outstanding"), (number,))[0][0] for number in numbers))
+        route_ids = [identity.route_of(*route) for route in routes]
+        return await self.read(lambda tx: any(tx.rows(sql("outstanding"), (route_id,))[0][0] for route_id in route_ids))
 
     def stamp(self) -> int:
         with GATE:
@@ -338,8 +340,10 @@ class SqliteLedger:
         return self.clock.stored(tx.rows(sql("clock_read"))[0][0])
 
     async def policy(self, version: int) -> Policy:
-        known = policies.known(version)
-        return known if known is not None else await self.read(lambda tx: policies.policy_of(tx, version))
+        cached_policy = policies.known(version)
+        return (
+            cached_policy if cached_policy is not None else await self.read(lambda tx: policies.policy_of(tx, version))
+        )
 
     # SQLite-specific maintenance.
 
@@ -347,35 +351,35 @@ class SqliteLedger:
         return self.read_sync(damage)
 
     def repair_clock(self, operation: Callable[[AnyTx, int, int], T]) -> T:
-        was = 0
+        old_time = 0
 
         def repair(tx: RawTx, now: int) -> T:
-            nonlocal was
-            was = now
+            nonlocal old_time
+            old_time = now
             self.clock.forget()
-            host = self.clock.estimate()
+            host_now = self.clock.estimate()
             try:
-                return operation(tx, now, host)
+                return operation(tx, now, host_now)
             finally:
                 self.clock.observed(now)
 
-        done = self.transact_sync(repair, "clock")
-        if self.read_sync(lambda tx: tx.rows(sql("clock_read"))[0][0]) < was:
+        result = self.transact_sync(repair, "clock")
+        if self.read_sync(lambda tx: tx.rows(sql("clock_read"))[0][0]) < old_time:
             self.clock.forget()  # a reader may have observed the old time before the commit
-        return done
+        return result
 
 
-def _extending(worker: int, leases: Sequence[tuple[int, ...]], lease_us: int, tx: RawTx, now: int) -> set[int]:
-    return reserving.extend(tx, now, worker, leases, lease_us)
+def _extend_operation(worker: int, leases: Sequence[tuple[int, ...]], lease_us: int, tx: RawTx, now: int) -> set[int]:
+    return reservations.extend(tx, now, worker, leases, lease_us)
 
 
-def _taking(order: WriteRequest[R], rejected: Mapping[str, int]) -> AnyOperation[R]:
+def _write_operation(order: WriteRequest[R], rejected: Mapping[str, int]) -> AnyOperation[R]:
     """Wrap an enqueue or publish request as a write operation."""
 
     def operation(tx: Tx, now: int) -> Any:
         enqueue.count_rejections(tx, rejected)
         if isinstance(order, MergingEnqueueRequest):
-            return accept_merging(tx, order, lambda part: _taking(part, {})(tx, now))
+            return accept_merging(tx, order, lambda part: _write_operation(part, {})(tx, now))
         if isinstance(order, EnqueueRequest):
             return enqueue.accept_all(tx, now, order.items, path=order.path, producer=order.producer)
         assert isinstance(order, PublishRequest)

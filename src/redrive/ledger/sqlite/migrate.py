@@ -11,7 +11,7 @@ from typing import Final
 
 from redrive.domain.ports import LIVE_US
 from redrive.errors import Conflict, LedgerCorrupt, NotALedger
-from redrive.ledger import migrate as rules
+from redrive.ledger import migrate as migration_rules
 from redrive.ledger.migrate import PendingMigrations, RunningWorker, SchemaMigration
 from redrive.ledger.sqlite.connect import APPLICATION_ID, identify, translated, use_wal
 from redrive.ledger.sqlite.statements import arranged, sql
@@ -21,7 +21,7 @@ PACKAGE: Final = "redrive.ledger.sqlite"
 
 def migrations() -> tuple[SchemaMigration, ...]:
     """Return this release's migrations in order."""
-    return rules.load(PACKAGE)
+    return migration_rules.load(PACKAGE)
 
 
 def statements(text: str) -> Iterator[str]:
@@ -50,7 +50,7 @@ def apply(
         # Use one snapshot: another process may create the ledger between these reads.
         conn.execute("BEGIN")
         try:
-            todo, _ = _lacking(conn, path, finish=finish)
+            todo, _ = _pending_migrations(conn, path, finish=finish)
             _check_names(conn, path, todo)
         finally:
             conn.execute("ROLLBACK")
@@ -58,22 +58,25 @@ def apply(
         conn.execute("BEGIN IMMEDIATE")
         try:
             version = identify(conn, path)
-            todo, _ = rules.lacking(migrations(), version, finish=finish)
+            todo, _ = migration_rules.lacking(migrations(), version, finish=finish)
             _check_names(conn, path, todo)
-            marks = _marks(conn, version, todo)
+            pragmas = _marker_pragmas(conn, version, todo)
             conn.execute(sql("migration_table"))
-            rules.check_record(migrations(), conn.execute(sql("migration_digests")), str(path))
+            migration_rules.check_record(migrations(), conn.execute(sql("migration_digests")), str(path))
             if version and not force:
                 _refuse_older(conn, path, todo, now)
-            for step in todo:
-                for statement in statements(step.text):
+            for migration in todo:
+                for statement in statements(migration.text):
                     conn.execute(statement)
-                conn.execute(sql("migration_insert"), (step.version, step.name, step.digest, step.breaking, now))
+                conn.execute(
+                    sql("migration_insert"),
+                    (migration.version, migration.name, migration.digest, migration.breaking, now),
+                )
             if version == 0:
                 conn.execute(sql("ledger_insert"), (environment, now))
                 conn.execute(sql("clock_insert"), (now,))
-            for mark in marks:
-                conn.execute(mark)
+            for pragma in pragmas:
+                conn.execute(pragma)
             conn.execute("COMMIT")
         except BaseException:
             if conn.in_transaction:
@@ -89,44 +92,44 @@ def script(
     version = identify(conn, path)
     if version:
         check_environment(conn, path, environment)
-    todo, _ = _lacking(conn, path, finish=finish)
+    todo, _ = _pending_migrations(conn, path, finish=finish)
     if not todo:
         return ""
     with translated(path):
         if version and not force:
             _refuse_older(conn, path, todo, now)
         _check_names(conn, path, todo)
-        marks = _marks(conn, version, todo)
+        pragmas = _marker_pragmas(conn, version, todo)
     parts = ["PRAGMA journal_mode = WAL;\n", "BEGIN IMMEDIATE;\n"]
     if version == 0:
         parts.append(sql("migration_table") + ";\n")
     for step in todo:
         parts.append(f"\n{step.text.strip()}\n\n")
-        parts.append(_literal("migration_insert", step.version, step.name, step.digest, step.breaking, now))
+        parts.append(_literal_statement("migration_insert", step.version, step.name, step.digest, step.breaking, now))
     if version == 0:
-        parts.append(_literal("ledger_insert", environment, now))
-        parts.append(_literal("clock_insert", now))
-    parts += [f"{mark};\n" for mark in marks]
+        parts.append(_literal_statement("ledger_insert", environment, now))
+        parts.append(_literal_statement("clock_insert", now))
+    parts += [f"{pragma};\n" for pragma in pragmas]
     return "".join([*parts, "COMMIT;\n"])
 
 
 def pending(conn: sqlite3.Connection, path: Path, *, finish: bool = False) -> PendingMigrations:
     """Return the pending migrations. Raise as :func:`check` does if the file is not a ledger or is too new."""
-    _check_there(conn, path, identify(conn, path))
-    return _lacking(conn, path, finish=finish)
+    _require_ledger(conn, path, identify(conn, path))
+    return _pending_migrations(conn, path, finish=finish)
 
 
-def _lacking(conn: sqlite3.Connection, path: Path, *, finish: bool) -> PendingMigrations:
+def _pending_migrations(conn: sqlite3.Connection, path: Path, *, finish: bool) -> PendingMigrations:
     version = identify(conn, path)
     _refuse_newer(conn, path, version)
-    return rules.lacking(migrations(), version, finish=finish)
+    return migration_rules.lacking(migrations(), version, finish=finish)
 
 
 def check(conn: sqlite3.Connection, path: Path) -> None:
     """Raise :class:`NotALedger` or :class:`LedgerVersion` unless this release can use the file without migrating."""
     version = identify(conn, path)
-    _check_there(conn, path, version)
-    rules.check_usable(migrations(), version, str(path))
+    _require_ledger(conn, path, version)
+    migration_rules.check_usable(migrations(), version, str(path))
     _refuse_newer(conn, path, version)
 
 
@@ -134,10 +137,10 @@ def check_environment(conn: sqlite3.Connection, path: Path, environment: str) ->
     """Raise :class:`EnvironmentMismatch` unless the ledger belongs to ``environment``."""
     with translated(path):
         row = conn.execute(sql("environment")).fetchone()
-    rules.check_environment(None if row is None else row[0], environment, str(path))
+    migration_rules.check_environment(None if row is None else row[0], environment, str(path))
 
 
-def _check_there(conn: sqlite3.Connection, path: Path, version: int) -> None:
+def _require_ledger(conn: sqlite3.Connection, path: Path, version: int) -> None:
     with translated(path):
         if version == 0 and conn.execute(sql("schema_names")).fetchall():
             raise NotALedger(
@@ -147,26 +150,26 @@ def _check_there(conn: sqlite3.Connection, path: Path, version: int) -> None:
             )
 
 
-def _marks(conn: sqlite3.Connection, version: int, todo: Sequence[SchemaMigration]) -> list[str]:
+def _marker_pragmas(conn: sqlite3.Connection, version: int, todo: Sequence[SchemaMigration]) -> list[str]:
     """Return the PRAGMAs by which earlier releases recognize a ledger, or none if an application owns the file."""
-    (application,) = conn.execute("PRAGMA application_id").fetchone()
-    (marked,) = conn.execute("PRAGMA user_version").fetchone()
-    new = application == 0 and marked == 0 and not conn.execute(sql("schema_names")).fetchall()
-    if not todo or not (new or (application == APPLICATION_ID and marked == version)):
+    (application_id,) = conn.execute("PRAGMA application_id").fetchone()
+    (user_version,) = conn.execute("PRAGMA user_version").fetchone()
+    is_new = application_id == 0 and user_version == 0 and not conn.execute(sql("schema_names")).fetchall()
+    if not todo or not (is_new or (application_id == APPLICATION_ID and user_version == version)):
         return []
     return [f"PRAGMA application_id = {APPLICATION_ID}", f"PRAGMA user_version = {todo[-1].version}"]
 
 
 def _check_names(conn: sqlite3.Connection, path: Path, todo: Sequence[SchemaMigration]) -> None:
     """Raise :class:`Conflict` if an application's schema object has a name that the ``todo`` migrations need."""
-    there = conn.execute(sql("schema_names")).fetchall()
-    if not there or not todo:
+    existing = conn.execute(sql("schema_names")).fetchall()
+    if not existing or not todo:
         return
-    wanted = names(todo[-1].version) - names(todo[0].version - 1)
-    taken = [f"{kind} {name!r}" for kind, name in there if name.lower() in wanted]
-    if taken:
+    needed_names = names(todo[-1].version) - names(todo[0].version - 1)
+    conflicts = [f"{kind} {name!r}" for kind, name in existing if name.lower() in needed_names]
+    if conflicts:
         raise Conflict(
-            f"ledger {path}: existing objects have names that redrive needs: {', '.join(taken)}",
+            f"ledger {path}: existing objects have names that redrive needs: {', '.join(conflicts)}",
             param="ledger",
             hint="nothing was changed; use a separate file for the ledger, or rename those objects",
         )
@@ -189,23 +192,23 @@ def _names_after(scripts: tuple[str, ...]) -> frozenset[str]:
 
 
 def _refuse_newer(conn: sqlite3.Connection, path: Path, version: int) -> None:
-    known = migrations()[-1].version
-    if version <= known:
+    latest_version = migrations()[-1].version
+    if version <= latest_version:
         return
     with translated(path):
-        breaking = conn.execute(sql("migration_breaking"), (known,)).fetchone()[0]
-    rules.refuse_newer(breaking, version, str(path))
+        breaking = conn.execute(sql("migration_breaking"), (latest_version,)).fetchone()[0]
+    migration_rules.refuse_newer(breaking, version, str(path))
 
 
 def _refuse_older(conn: sqlite3.Connection, path: Path, todo: tuple[SchemaMigration, ...], now: int) -> None:
     from redrive import __version__
 
-    if any(step.breaking for step in todo):
-        found = conn.execute(sql("migration_workers"), (now - LIVE_US,))
-        rules.refuse_older([RunningWorker(*row) for row in found], __version__, str(path))
+    if any(migration.breaking for migration in todo):
+        rows = conn.execute(sql("migration_workers"), (now - LIVE_US,))
+        migration_rules.refuse_older([RunningWorker(*row) for row in rows], __version__, str(path))
 
 
-def _literal(name: str, *values: object) -> str:
+def _literal_statement(name: str, *values: object) -> str:
     statement = sql(name)
-    shown = [rules.literal(value) for value in arranged(statement, values)]
-    return "".join(map("".join, zip(statement.split("?"), [*shown, ";\n"], strict=True)))
+    literals = [migration_rules.literal(value) for value in arranged(statement, values)]
+    return "".join(map("".join, zip(statement.split("?"), [*literals, ";\n"], strict=True)))

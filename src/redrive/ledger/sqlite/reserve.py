@@ -39,7 +39,7 @@ def reserve(
         else:
             choice.choose(routes, wants)
         try:
-            leases, dwells = _read(tx, choice.seqs, now, now + lease_us) if choice.seqs else ([], [])
+            leases, wait_times = _read_leases(tx, choice.seqs, now, now + lease_us) if choice.seqs else ([], [])
             break
         except sqlite3.DataError:  # the combined payloads exceed SQLite's maximum value size
             if len(choice.seqs) == 1:
@@ -47,15 +47,15 @@ def reserve(
             wants = LaneDemand((len(choice.seqs) + 1) // 2)
     probes: frozenset[int] = frozenset()
     if leases:
-        charged = tx.run(sql("reserve_update"), (json.dumps(choice.seqs), now, worker, now + lease_us))
-        if charged != len(choice.seqs) or len(leases) != charged:
+        updated_count = tx.run(sql("reserve_update"), (json.dumps(choice.seqs), now, worker, now + lease_us))
+        if updated_count != len(choice.seqs) or len(leases) != updated_count:
             raise AssertionError(
-                f"reserved {charged} of {len(choice.seqs)} selected deliveries, {len(leases)} can be read"
+                f"reserved {updated_count} of {len(choice.seqs)} selected deliveries, {len(leases)} can be read"
             )
         probes = choice.gating.charge(now + lease_us)
     return ClaimResult(
         leases,
-        dwells,
+        wait_times,
         choice.gating.look_at,
         more=choice.cut,
         probes=probes,
@@ -65,23 +65,23 @@ def reserve(
     )
 
 
-def _read(tx: RawTx, seqs: Sequence[int], started_at: int, until: int) -> tuple[list[Lease], list[int]]:
+def _read_leases(tx: RawTx, seqs: Sequence[int], started_at: int, until: int) -> tuple[list[Lease], list[int]]:
     """Return the leases of the selected deliveries by priority and age, and how long each has been due."""
     tx.conn.text_factory = bytes
     try:
-        table, payloads = tx.rows(sql("reserve_select"), (json.dumps(seqs),))[0]
+        rows_json, payloads = tx.rows(sql("reserve_select"), (json.dumps(seqs),))[0]
     finally:
         tx.conn.text_factory = str
     # A corrupt row must not block the rest of the claim. Invalid UTF-8 is replaced, and a missing payload is returned
     # empty so that the hash check quarantines it.
-    rows = json.loads(table.decode("utf-8", "replace"))
+    rows = json.loads(rows_json.decode("utf-8", "replace"))
     if not rows:
         return [], []
     # Converting whole columns keeps the loop over the rows out of Python.
     columns: list[Iterable[Any]] = list(zip(*rows, strict=True))
     priority, available_at = columns.pop(), columns.pop()
-    ends = [0, *accumulate(columns[15])]
-    columns[15] = map((payloads or b"").__getitem__, map(slice, ends, ends[1:]))
+    offsets = [0, *accumulate(columns[15])]
+    columns[15] = map((payloads or b"").__getitem__, map(slice, offsets, offsets[1:]))
     columns[1], columns[16] = map(bytes.fromhex, columns[1]), map(bytes.fromhex, columns[16])
     columns[18] = [bytes.fromhex(event_id) if event_id else None for event_id in columns[18]]
     columns[11:11] = repeat(started_at), repeat(until)
@@ -93,10 +93,10 @@ def extend(tx: RawTx, now: int, worker: int, leases: Collection[tuple[int, ...]]
     """Extend the leases that the worker still holds, and return the seqs of those it has lost."""
     workers.require_registered(tx, worker)
     statement, until = sql("extend"), now + lease_us
-    lost = {
+    lost_seqs = {
         seq
         for seq, fence, *start in leases
         if not tx.rows(statement, (seq, fence, worker, until, now, start[0] if start else None))
     }
     tx.run(sql("worker_seen"), (worker, now, now if leases else now - IDLE_SEEN_US))
-    return lost
+    return lost_seqs

@@ -13,11 +13,11 @@ def damage(tx: Tx) -> list[str]:
     Application tables in the same file are skipped. They may need functions or collations that only the application
     defines, and their constraint violations are not ledger corruption.
     """
-    there = [name for kind, name in tx.rows(sql("schema_names")) if kind == "table"]
-    known = migrate.names(migrate.migrations()[-1].version)
-    own = [name for name in there if name.lower() in known]
-    if own == there:
-        found = tx.rows("PRAGMA quick_check")
+    all_tables = [name for kind, name in tx.rows(sql("schema_names")) if kind == "table"]
+    ledger_names = migrate.names(migrate.migrations()[-1].version)
+    ledger_tables = [name for name in all_tables if name.lower() in ledger_names]
+    if ledger_tables == all_tables:
+        rows = tx.rows("PRAGMA quick_check")
     else:
-        found = [row for name in own for row in tx.rows(sql("table_check"), (name,))]
-    return [line for (line,) in found if line != "ok"]
+        rows = [row for name in ledger_tables for row in tx.rows(sql("table_check"), (name,))]
+    return [line for (line,) in rows if line != "ok"]

@@ -53,12 +53,12 @@ class SqliteTx:
     @contextmanager
     def savepoint(self) -> Iterator[Savepoint]:
         """Open a savepoint. Nested savepoints can share a name, which refers to the innermost one."""
-        told = len(self.after_commit)
+        callback_count = len(self.after_commit)
         self.run(f"SAVEPOINT {_SAVEPOINT}")
         try:
             yield _SqliteSavepoint(self.run)
         except BaseException:
-            del self.after_commit[told:]
+            del self.after_commit[callback_count:]
             if self.alive():  # else SQLite itself has rolled everything back (disk full, I/O error)
                 self.run(f"ROLLBACK TO {_SAVEPOINT}")
                 self.run(f"RELEASE {_SAVEPOINT}")

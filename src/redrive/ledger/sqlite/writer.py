@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any, Final, Generic, TypeVar
 
 from redrive.errors import LedgerError
-from redrive.ledger.sqlite import connect as connecting
+from redrive.ledger.sqlite import connect as connection_setup
 from redrive.ledger.sqlite.checkpoint import checkpoint, is_as_long
 from redrive.ledger.sqlite.clock import ALARM_US, LedgerClock
 from redrive.ledger.sqlite.connect import FileIdentity, connect_ledger, translate
@@ -36,7 +36,7 @@ T = TypeVar("T")
 Operation = Callable[[RawTx, int], T]
 """Receives the open transaction and its ledger time (microseconds UTC)."""
 
-_GROUP: Final = 64
+_MAX_GROUP_SIZE: Final = 64
 _LOCK_WAIT_S: Final = 0.1
 """Seconds per wait for the write lock. Kept short because this process cannot fork during the wait."""
 _CHECKPOINT_BYTES: Final = 32 * 1024 * 1024
@@ -83,7 +83,7 @@ class SqliteWriter:
         self._thread: threading.Thread | None = None
         self._lock = threading.Lock()
         self._closed = False
-        self._alarmed = False
+        self._warned_of_skew = False
         self._commits = 0
         self.on_commit: list[Callable[[str], None]] = []
         """Callbacks run in the writer thread with the name (``point``) of each committed operation."""
@@ -113,7 +113,7 @@ class SqliteWriter:
             else:
                 future.set_result(job.result)  # type: ignore[arg-type]
 
-        self._put(_QueuedWrite(operation, point, deliver, None))
+        self._enqueue(_QueuedWrite(operation, point, deliver, None))
         return future
 
     async def run(self, operation: Operation[T], point: str) -> T:
@@ -133,15 +133,15 @@ class SqliteWriter:
             else:
                 future.set_result(job.result)  # type: ignore[arg-type]
 
-        self._put(_QueuedWrite(operation, point, deliver, loop))
+        self._enqueue(_QueuedWrite(operation, point, deliver, loop))
         return future
 
-    def _put(self, job: _QueuedWrite[Any]) -> None:
+    def _enqueue(self, job: _QueuedWrite[Any]) -> None:
         with self._lock:
             if self._closed:
                 raise LedgerError("the ledger is closed")
             if self._thread is None:
-                self._thread = start_thread(self._work, "redrive-writer")
+                self._thread = start_thread(self._run_loop, "redrive-writer")
             self._queue.put(job)
 
     def close(self) -> None:
@@ -156,18 +156,18 @@ class SqliteWriter:
         with GATE:
             self.close_idle()
 
-    def _work(self) -> None:
+    def _run_loop(self) -> None:
         while True:
             job = self._queue.get()
-            stop = job is None
+            should_stop = job is None
             jobs = [] if job is None else [job]
-            while not stop and len(jobs) < _GROUP:
+            while not should_stop and len(jobs) < _MAX_GROUP_SIZE:
                 try:
                     job = self._queue.get_nowait()
                 except queue.Empty:
                     break
                 if job is None:
-                    stop = True
+                    should_stop = True
                 else:
                     jobs.append(job)
             if jobs:
@@ -176,11 +176,11 @@ class SqliteWriter:
                 except Exception:
                     # The commit succeeded, so callers must still receive their results.
                     _log.exception("a post-commit action failed; the transaction was committed")
-                self._hand_back(jobs)
-            if stop:
+                self._deliver_results(jobs)
+            if should_stop:
                 return
 
-    def _hand_back(self, jobs: list[_QueuedWrite[Any]]) -> None:
+    def _deliver_results(self, jobs: list[_QueuedWrite[Any]]) -> None:
         by_loop: dict[asyncio.AbstractEventLoop | None, list[_QueuedWrite[Any]]] = {}
         for job in jobs:
             by_loop.setdefault(job.loop, []).append(job)
@@ -193,10 +193,10 @@ class SqliteWriter:
 
     def _commit_group(self, jobs: list[_QueuedWrite[Any]]) -> None:
         """Commit jobs in one transaction. Wait for the write lock in short intervals, allowing forks in between."""
-        end = time.monotonic() + connecting.BUSY_TIMEOUT_S
-        after: list[Callable[[], None]] = []
+        deadline = time.monotonic() + connection_setup.BUSY_TIMEOUT_S
+        callbacks: list[Callable[[], None]] = []
         try:
-            while not self._commit(jobs, after, last=time.monotonic() >= end):
+            while not self._commit(jobs, callbacks, is_last_try=time.monotonic() >= deadline):
                 pass
         except BaseException as exc:
             error = translate(exc, self._path) if isinstance(exc, sqlite3.Error) else exc
@@ -204,26 +204,26 @@ class SqliteWriter:
                 if job.error is None:
                     job.error = error
             return
-        for call in after:
-            call()
+        for callback in callbacks:
+            callback()
         for job in jobs:
             if job.error is None:
-                self._announce(job.point)
+                self._notify_listeners(job.point)
         self._maybe_checkpoint()
 
-    def _commit(self, jobs: list[_QueuedWrite[Any]], after: list[Callable[[], None]], *, last: bool) -> bool:
-        """Try to commit jobs, and append their post-commit callbacks to ``after``.
+    def _commit(self, jobs: list[_QueuedWrite[Any]], callbacks: list[Callable[[], None]], *, is_last_try: bool) -> bool:
+        """Try to commit jobs, and append their post-commit callbacks to ``callbacks``.
 
-        If another connection holds the write lock, return False, or raise if this is the ``last`` try.
+        If another connection holds the write lock, return False, or raise if this is the ``is_last_try`` try.
         """
         with self._connection() as conn:
-            if not self._begin(conn, last=last):
+            if not self._begin(conn, is_last_try=is_last_try):
                 return False
             try:
-                tx, changed = self._run_all(conn, jobs)
-                conn.execute("COMMIT" if changed else "ROLLBACK")
-                after += tx.after_commit
-                after += [partial(hit, job.point + ".after_commit") for job in changed if job.error is None]
+                tx, changed_jobs = self._run_all(conn, jobs)
+                conn.execute("COMMIT" if changed_jobs else "ROLLBACK")
+                callbacks += tx.after_commit
+                callbacks += [partial(hit, job.point + ".after_commit") for job in changed_jobs if job.error is None]
             except BaseException:
                 self._roll_back(conn)
                 raise
@@ -237,19 +237,21 @@ class SqliteWriter:
             conn, self._conn = self._conn, None
             if conn is None:
                 conn = connect_ledger(self._path)
-                conn.execute(f"PRAGMA busy_timeout = {round(1000 * min(_LOCK_WAIT_S, connecting.BUSY_TIMEOUT_S))}")
+                conn.execute(
+                    f"PRAGMA busy_timeout = {round(1000 * min(_LOCK_WAIT_S, connection_setup.BUSY_TIMEOUT_S))}"
+                )
             try:
                 yield conn
             finally:
                 self._conn = conn
 
-    def _begin(self, conn: sqlite3.Connection, *, last: bool) -> bool:
+    def _begin(self, conn: sqlite3.Connection, *, is_last_try: bool) -> bool:
         try:
             conn.execute("BEGIN IMMEDIATE")
         except sqlite3.OperationalError as exc:
             if exc.sqlite_errorcode & 0xFF != sqlite3.SQLITE_BUSY:
                 raise
-            if last:
+            if is_last_try:
                 check_lock(self._path)
                 raise
             return False
@@ -260,22 +262,22 @@ class SqliteWriter:
     ) -> tuple[RawTx, list[_QueuedWrite[Any]]]:
         """Run the jobs. Return the transaction and the jobs that need a commit, which excludes empty polls."""
         tx = RawTx(conn)
-        now = self._tick(conn)
-        changed = []
+        now = self._advance_clock(conn)
+        changed_jobs = []
         for job in jobs:
-            before = conn.total_changes
+            changes_before = conn.total_changes
             if len(jobs) == 1:
                 job.result = job.operation(tx, now)
             else:
                 self._in_savepoint(conn, tx, job, now)
-            if conn.total_changes > before or job.point not in _POLLING:
-                changed.append(job)
-        for job in changed:
+            if conn.total_changes > changes_before or job.point not in _POLLING:
+                changed_jobs.append(job)
+        for job in changed_jobs:
             if job.error is None:
                 hit(job.point + ".before_commit")
-        return tx, changed
+        return tx, changed_jobs
 
-    def _announce(self, point: str) -> None:
+    def _notify_listeners(self, point: str) -> None:
         for listener in self.on_commit:
             try:
                 listener(point)
@@ -285,14 +287,14 @@ class SqliteWriter:
 
     def _in_savepoint(self, conn: sqlite3.Connection, tx: RawTx, job: _QueuedWrite[Any], now: int) -> None:
         conn.execute("SAVEPOINT operation")
-        told = len(tx.after_commit)
+        callback_count = len(tx.after_commit)
         try:
             job.result = job.operation(tx, now)
         except Exception as exc:
             if not conn.in_transaction:
                 raise  # SQLite itself rolled everything back (disk full, I/O error): the group failed
             conn.execute("ROLLBACK TO operation")
-            del tx.after_commit[told:]
+            del tx.after_commit[callback_count:]
             job.error = translate(exc, self._path) if isinstance(exc, sqlite3.Error) else exc
         conn.execute("RELEASE operation")
 
@@ -301,17 +303,17 @@ class SqliteWriter:
             with contextlib.suppress(sqlite3.Error):
                 conn.execute("ROLLBACK")
 
-    def _tick(self, conn: sqlite3.Connection) -> int:
+    def _advance_clock(self, conn: sqlite3.Connection) -> int:
         now: int = conn.execute(sql("clock_tick"), (self._clock.estimate(),)).fetchone()[0]
         self._clock.observed(now)
-        ahead = self._clock.skew_us > ALARM_US
-        if ahead and not self._alarmed:
+        is_ahead = self._clock.skew_us > ALARM_US
+        if is_ahead and not self._warned_of_skew:
             _log.warning(
                 "ledger time is %.0f s ahead of this host's clock; work may wait longer than it should. "
                 "If the host's clock is right, run: redrive verify --repair-clock",
                 self._clock.skew_us / 1e6,
             )
-        self._alarmed = ahead
+        self._warned_of_skew = is_ahead
         return now
 
     def _maybe_checkpoint(self) -> None:
@@ -328,7 +330,7 @@ class SqliteWriter:
 
     def _checkpoint(self) -> bool:
         with self._connection() as conn:
-            if not self._begin(conn, last=False):
+            if not self._begin(conn, is_last_try=False):
                 return False
             try:
                 checkpoint(self._path, conn)

@@ -21,7 +21,7 @@ from redrive.ledger.tx import Tx, int_array
 PAGE_DELIVERIES: Final = 2_000
 PAGE_ATTEMPTS: Final = 10_000
 """A page ends with the delivery that brings it to this many attempts, not counting immediate successes."""
-_PURGES: Final = 2_500
+_MAX_PURGES: Final = 2_500
 """Number of purges to inspect, which covers 100 days of hourly runs."""
 
 
@@ -91,43 +91,43 @@ def pages(ledger: Ledger, selection: HistoryFilter) -> Iterator[HistoryPage]:
     )
     below: int | None = HIGHEST
     while below is not None:
-        page, below = ledger.read_sync(partial(_page, selection=selection, lowest=lowest or 0, below=below))
+        page, below = ledger.read_sync(partial(_read_page, selection=selection, lowest=lowest or 0, below=below))
         yield page
 
 
-def _page(tx: Tx, selection: HistoryFilter, lowest: int, below: int) -> tuple[HistoryPage, int | None]:
+def _read_page(tx: Tx, selection: HistoryFilter, lowest: int, below: int) -> tuple[HistoryPage, int | None]:
     """Read one page, and return it with the next page's ``below``, or None after the last page."""
     steady(tx, sort=False)
-    successes, others, following = _deliveries(tx, selection, lowest, below)
-    fitting = bisect_left(list(accumulate(one.leases for one in others)), PAGE_ATTEMPTS) + 1
-    if fitting < len(others):
-        following = others[fitting - 1].seq
-        successes, others, _ = _deliveries(tx, selection, following, below)
-    rows = tx.rows(sql("tuning_attempts"), (int_array(tx, [one.seq for one in others]),))
+    successes, deliveries, next_below = _read_deliveries(tx, selection, lowest, below)
+    fit_count = bisect_left(list(accumulate(delivery.leases for delivery in deliveries)), PAGE_ATTEMPTS) + 1
+    if fit_count < len(deliveries):
+        next_below = deliveries[fit_count - 1].seq
+        successes, deliveries, _ = _read_deliveries(tx, selection, next_below, below)
+    rows = tx.rows(sql("tuning_attempts"), (int_array(tx, [delivery.seq for delivery in deliveries]),))
     attempts = {seq: list(group) for seq, group in groupby(map(HistoryAttempt._make, rows), attrgetter("seq"))}
-    return HistoryPage(successes, [(one, attempts.get(one.seq, [])) for one in others]), following
+    return HistoryPage(successes, [(delivery, attempts.get(delivery.seq, [])) for delivery in deliveries]), next_below
 
 
-def _deliveries(
+def _read_deliveries(
     tx: Tx, selection: HistoryFilter, lowest: int, below: int
 ) -> tuple[list[Successes], list[HistoryDelivery], int | None]:
     """Read the newest deliveries in a range of seqs. Also return the lowest seq scanned, if more may follow."""
     bounds = (lowest, below, PAGE_DELIVERIES)
     filters = (selection.since, selection.handler, selection.tenant)
     if selection.destination is None:
-        count, reached, highest = tx.rows(sql("tuning_page"), bounds)[0]
-        groups = tx.rows(sql("tuning_range_groups"), (reached, *filters, highest))
+        count, lowest_scanned, highest = tx.rows(sql("tuning_page"), bounds)[0]
+        groups = tx.rows(sql("tuning_range_groups"), (lowest_scanned, *filters, highest))
     else:
-        count, reached, seqs = tx.rows(sql("tuning_destination_page"), (*bounds, selection.destination))[0]
+        count, lowest_scanned, seqs = tx.rows(sql("tuning_destination_page"), (*bounds, selection.destination))[0]
         groups = tx.rows(sql("tuning_groups"), (seqs, *filters))
     successes, remaining = [], []
     for handler, destination, version, newest, *arrays in groups:
-        due_at, started_at, duration_us, others = (json.loads(text or "[]") for text in arrays)
-        remaining += others
+        due_at, started_at, duration_us, other_seqs = (json.loads(text or "[]") for text in arrays)
+        remaining += other_seqs
         if due_at:
             successes.append(Successes(newest, handler, destination, version, due_at, started_at, duration_us))
     rows = sorted(tx.rows(sql("tuning_deliveries"), (int_array(tx, remaining),)), reverse=True)
-    return successes, list(map(HistoryDelivery._make, rows)), reached if count == PAGE_DELIVERIES else None
+    return successes, list(map(HistoryDelivery._make, rows)), lowest_scanned if count == PAGE_DELIVERIES else None
 
 
 def complete_since(tx: Tx) -> int:
@@ -136,7 +136,7 @@ def complete_since(tx: Tx) -> int:
     Retention deletes successes but keeps open dead letters, so older history overstates failures.
     """
     parse, since = cache(RetentionRules.parse), 0
-    for at, details in tx.rows(sql("tuning_purges"), (_PURGES,)):
+    for at, details in tx.rows(sql("tuning_purges"), (_MAX_PURGES,)):
         purge = json.loads(details)
         rules = parse(purge.get("rules", ""))
         for state in ENDED:

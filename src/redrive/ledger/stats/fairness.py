@@ -21,7 +21,7 @@ from redrive.ledger.statements import sql, steady
 from redrive.ledger.stats.load import ROUTES, WINDOW_US, WORKERS, closed
 from redrive.ledger.tx import Tx
 
-_TENANTS: Final = 20_000
+_MAX_TENANTS: Final = 20_000
 _MAX_CHECKED: Final = 500
 """Maximum number of waiting tenants that are checked for throttling."""
 
@@ -102,67 +102,71 @@ def figures(tx: Tx, now: int, window_us: int = WINDOW_US) -> FleetStatistics:
     steady(tx)
     since = now - window_us
     since -= since % MINUTE
-    lasted = now - since
-    listed = gates.every(tx, now)
-    weights = {view.name: view.weight for view in listed if view.kind == GateKind.TENANT.label}
+    elapsed_us = now - since
+    gate_views = gates.every(tx, now)
+    weights = {view.name: view.weight for view in gate_views if view.kind == GateKind.TENANT.label}
     tenants = [
         TenantStatistics(
-            name, weights.get(name, 1), served, round(served * 1e6 / lasted, 4), dwell // max(served, 1), most
+            name, weights.get(name, 1), served, round(served * 1e6 / elapsed_us, 4), dwell // max(served, 1), max_wait
         )
-        for name, served, dwell, most in tx.rows(sql("figures_tenants"), (since, _TENANTS))
+        for name, served, dwell, max_wait in tx.rows(sql("figures_tenants"), (since, _MAX_TENANTS))
     ]
     tenants.sort(key=lambda figure: (-figure.dwell_us, figure.tenant))
-    given = {figure.tenant: figure.served / figure.weight for figure in tenants}
-    waiting, starved, kept = _waiting_tenants(tx, now, given, gated=bool(listed))
+    service = {figure.tenant: figure.served / figure.weight for figure in tenants}
+    waiting_service, starved_count, throttled_count = _waiting_tenants(tx, now, service, has_limits=bool(gate_views))
     served = sum(figure.served for figure in tenants)
     dwell = sum(figure.dwell_us * figure.served for figure in tenants)
-    claims, empty, lock_wait, attempts, busy = tx.rows(sql("figures_work"), (since,))[0]
-    fleet = [slots for _, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS))]
-    there = tx.rows(sql("figures_slots"), (since, now, now - LIVE_US))[0][0]
+    claims, empty_claims, lock_wait, attempts, busy_us = tx.rows(sql("figures_work"), (since,))[0]
+    worker_slots = [slots for _, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS))]
+    capacity_us = tx.rows(sql("figures_slots"), (since, now, now - LIVE_US))[0][0]
     return FleetStatistics(
         now_at=now,
         since_at=since,
-        window_us=lasted,
+        window_us=elapsed_us,
         tenants=tuple(tenants),
-        jain=_rounded(fairness.jain([*given.values(), *[0.0] * starved])),
-        jain_waiting=_rounded(fairness.jain(waiting)) if len(waiting) > 1 else None,
-        waiting_tenants=len(waiting),
-        kept_back_tenants=kept,
+        jain=_rounded(fairness.jain([*service.values(), *[0.0] * starved_count])),
+        jain_waiting=_rounded(fairness.jain(waiting_service)) if len(waiting_service) > 1 else None,
+        waiting_tenants=len(waiting_service),
+        kept_back_tenants=throttled_count,
         served=served,
         dwell_us=dwell // served if served else None,
         dwell_max_us=max((figure.dwell_max_us for figure in tenants), default=None),
         claims=claims,
-        empty_share=_rounded(empty / claims) if claims else None,
+        empty_share=_rounded(empty_claims / claims) if claims else None,
         lock_wait_us=round(lock_wait / claims, 1) if claims else None,
         attempts=attempts,
-        attempt_us=busy // attempts if attempts else None,
-        workers=len(fleet),
-        slots=sum(fleet),
-        slots_used=_rounded(min(1.0, busy / max(there, 1))) if fleet or there else None,
-        gates=tuple(_gate(view, given, served, lasted) for view in listed if view.rate or view.concurrency),
+        attempt_us=busy_us // attempts if attempts else None,
+        workers=len(worker_slots),
+        slots=sum(worker_slots),
+        slots_used=_rounded(min(1.0, busy_us / max(capacity_us, 1))) if worker_slots or capacity_us else None,
+        gates=tuple(
+            _gate_statistics(view, service, served, elapsed_us) for view in gate_views if view.rate or view.concurrency
+        ),
     )
 
 
-def _waiting_tenants(tx: Tx, now: int, given: Mapping[str, float], *, gated: bool) -> tuple[list[float], int, int]:
+def _waiting_tenants(
+    tx: Tx, now: int, service: Mapping[str, float], *, has_limits: bool
+) -> tuple[list[float], int, int]:
     """Measure how fairly the tenants with due deliveries are being served.
 
     Returns the weighted attempt count of each unthrottled tenant, and the numbers of starved and throttled tenants.
     """
-    by_share = {share_of(name): amount for name, amount in given.items()}
-    firsts: dict[int, tuple[int, int]] = {}
+    by_share = {share_of(name): amount for name, amount in service.items()}
+    oldest_due: dict[int, tuple[int, int]] = {}
     for (route,) in tx.rows(sql("routes_waiting"), (ROUTES,)):
         for lane in range(3):
-            for share, seq, due_at in tx.rows(sql("figures_shares"), (route, lane, _TENANTS)):
+            for share, seq, due_at in tx.rows(sql("figures_shares"), (route, lane, _MAX_TENANTS)):
                 if share and due_at <= now:
-                    firsts[share] = min(firsts.get(share, (due_at, seq)), (due_at, seq))
-    waiting, starved, kept = [], 0, 0
-    for looked, (share, (due_at, seq)) in enumerate(firsts.items()):
-        if gated and looked < _MAX_CHECKED and _is_throttled(tx, now, seq):
-            kept += 1
+                    oldest_due[share] = min(oldest_due.get(share, (due_at, seq)), (due_at, seq))
+    waiting, starved_count, throttled_count = [], 0, 0
+    for index, (share, (due_at, seq)) in enumerate(oldest_due.items()):
+        if has_limits and index < _MAX_CHECKED and _is_throttled(tx, now, seq):
+            throttled_count += 1
             continue
         waiting.append(by_share.get(share, 0.0))
-        starved += share not in by_share and due_at <= now - MINUTE
-    return waiting, starved, kept
+        starved_count += share not in by_share and due_at <= now - MINUTE
+    return waiting, starved_count, throttled_count
 
 
 def _is_throttled(tx: Tx, now: int, seq: int) -> bool:
@@ -170,25 +174,25 @@ def _is_throttled(tx: Tx, now: int, seq: int) -> bool:
     return any(closed(view, now) for view in gates.over(tx, now, handler, destination, tenant))
 
 
-def _gate(view: GateView, given: Mapping[str, float], served: int, lasted: int) -> LimitStatistics:
+def _gate_statistics(view: GateView, service: Mapping[str, float], served: int, elapsed_us: int) -> LimitStatistics:
     rate = None if view.rate is None else Rate.parse(view.rate)
-    started: float | None = None
+    started_count: float | None = None
     if view.kind == GateKind.ALL.label:
-        started = float(served)
+        started_count = float(served)
     elif view.kind == GateKind.TENANT.label:
-        started = given.get(view.name, 0.0) * view.weight
-    second = None if started is None else started * 1e6 / lasted
-    used = None
-    if rate is not None and second is not None:
-        used = second / rate.per_second
+        started_count = service.get(view.name, 0.0) * view.weight
+    per_second = None if started_count is None else started_count * 1e6 / elapsed_us
+    rate_used = None
+    if rate is not None and per_second is not None:
+        rate_used = per_second / rate.per_second
     return LimitStatistics(
         kind=view.kind,
         name=view.name,
         rate=view.rate,
         tokens=view.tokens,
         burst=view.burst,
-        per_second=_rounded(second),
-        rate_used=_rounded(used),
+        per_second=_rounded(per_second),
+        rate_used=_rounded(rate_used),
         concurrency=view.concurrency,
         in_use=view.in_use,
         places_used=None if view.concurrency is None else _rounded(view.in_use / view.concurrency),

@@ -11,8 +11,7 @@ from redrive.domain.identity import route_of
 from redrive.domain.ports import LIVE_US
 from redrive.ledger.records import NONE, Count, Record
 from redrive.ledger.statements import ledger_now, sql, steady
-from redrive.ledger.stats import startable
-from redrive.ledger.stats import throttled as gated_work
+from redrive.ledger.stats import startable, throttled
 from redrive.ledger.tables import schedules
 from redrive.ledger.tx import Tx
 
@@ -20,8 +19,8 @@ DUE_CAP: Final = 100_000
 """Maximum number of due deliveries counted."""
 ENVELOPE_CAP: Final = 10_000
 """Maximum number of waiting deliveries scanned per route. Also caps the held and leased totals."""
-_ROUTES: Final = 1000
-_WORKERS: Final = 1000
+_MAX_ROUTES: Final = 1000
+_MAX_WORKERS: Final = 1000
 SILENT_US: Final = 90_000_000
 """Time without a heartbeat after which a worker is marked silent: three intervals of at most 30 seconds."""
 LISTED_US: Final = 86_400_000_000
@@ -112,23 +111,23 @@ def due(tx: Tx, now: int) -> DueView:
     """
     steady(tx, sort=False)
     now = ledger_now(tx, now)
-    count, oldest, following, leased, expired = tx.rows(sql("due"), (now, DUE_CAP + 1, _ROUTES))[0]
-    free, back = Count(min(count, DUE_CAP), count > DUE_CAP), NONE
-    if count and (closed := gated_work.closed_gates(tx, now)):
-        found = gated_work.due_work(tx, now, closed, DUE_CAP)
-        free, oldest, back = found.free, found.free_since, found.gated
-        following = min((at for at in (following, found.opens_at) if at is not None), default=None)
-    following = min((at for at in (following, schedules.next_at(tx, now)) if at is not None), default=None)
+    count, oldest_due_at, next_due_at, leased, expired = tx.rows(sql("due"), (now, DUE_CAP + 1, _MAX_ROUTES))[0]
+    ready, blocked = Count(min(count, DUE_CAP), count > DUE_CAP), NONE
+    if count and (closed_gates := throttled.closed_gates(tx, now)):
+        due_work = throttled.due_work(tx, now, closed_gates, DUE_CAP)
+        ready, oldest_due_at, blocked = due_work.free, due_work.free_since, due_work.gated
+        next_due_at = min((at for at in (next_due_at, due_work.opens_at) if at is not None), default=None)
+    next_due_at = min((at for at in (next_due_at, schedules.next_at(tx, now)) if at is not None), default=None)
     return DueView(
         now_at=now,
-        due=free,
-        oldest_due_us=None if oldest is None else now - oldest,
-        next_due_at=following,
-        next_due_us=None if following is None else max(0, following - now),
-        kept_back=back,
+        due=ready,
+        oldest_due_us=None if oldest_due_at is None else now - oldest_due_at,
+        next_due_at=next_due_at,
+        next_due_us=None if next_due_at is None else max(0, next_due_at - now),
+        kept_back=blocked,
         leased=leased,
         expired_leases=expired,
-        startable=startable.of_all_handlers(tx, now, free),
+        startable=startable.of_all_handlers(tx, now, ready),
     )
 
 
@@ -136,10 +135,10 @@ def due_elsewhere(tx: Tx, now: int, routes: Iterable[Route]) -> Count:
     """Count the due deliveries whose (handler, payload version) pair is not in ``routes``."""
     steady(tx, sort=False)
     now = ledger_now(tx, now)
-    own = {route_of(*route) for route in routes}
+    route_ids = {route_of(*route) for route in routes}
     total = 0
-    for (route,) in tx.rows(sql("routes_waiting"), (_ROUTES,)):
-        for priority in range(4) if route not in own else ():
+    for (route,) in tx.rows(sql("routes_waiting"), (_MAX_ROUTES,)):
+        for priority in range(4) if route not in route_ids else ():
             if total > DUE_CAP:
                 break
             total += tx.rows(sql("route_due"), (route, priority, now, DUE_CAP + 1 - total))[0][0]
@@ -150,12 +149,12 @@ def kept_back(tx: Tx, now: int, routes: Iterable[Route]) -> tuple[Count, int | N
     """Count the throttled or blocked due deliveries of these handler versions, and return when the first can start."""
     steady(tx, sort=False)
     now = ledger_now(tx, now)
-    closed = gated_work.closed_gates(tx, now)
-    if not closed:
+    closed_gates = throttled.closed_gates(tx, now)
+    if not closed_gates:
         return NONE, None
-    own = {route_of(*route) for route in routes}
-    found = gated_work.due_work(tx, now, closed, DUE_CAP, own.__contains__)
-    return found.gated, found.opens_at
+    route_ids = {route_of(*route) for route in routes}
+    due_work = throttled.due_work(tx, now, closed_gates, DUE_CAP, route_ids.__contains__)
+    return due_work.gated, due_work.opens_at
 
 
 def workers(tx: Tx, now: int) -> tuple[ListedWorker, ...]:
@@ -168,7 +167,7 @@ def workers(tx: Tx, now: int) -> tuple[ListedWorker, ...]:
             host,
             pid,
             version,
-            _routes(text),
+            _parse_routes(routes_json),
             started_at,
             seen_at,
             leases,
@@ -176,8 +175,8 @@ def workers(tx: Tx, now: int) -> tuple[ListedWorker, ...]:
             silent=seen_at < now - SILENT_US,
             app_version=app_version,
         )
-        for name, host, pid, version, text, started_at, seen_at, leases, app_version in tx.rows(
-            sql("workers_list"), (now - LISTED_US, _WORKERS)
+        for name, host, pid, version, routes_json, started_at, seen_at, leases, app_version in tx.rows(
+            sql("workers_list"), (now - LISTED_US, _MAX_WORKERS)
         )
     )
 
@@ -190,47 +189,58 @@ def envelopes(tx: Tx, now: int) -> Envelopes:
     """
     steady(tx)
     now = ledger_now(tx, now)
-    decoded: dict[Route, list[str]] = {}
-    for _, _, _, version, text, _, _ in tx.rows(sql("workers_seen"), (now - LIVE_US, _WORKERS)):
-        for route in _routes(text):
-            decoded.setdefault(route, []).append(version)
-    rows = tx.rows(sql("envelopes"), (ENVELOPE_CAP + 1, _ROUTES + 1))
+    worker_versions: dict[Route, list[str]] = {}
+    for _, _, _, version, routes_json, _, _ in tx.rows(sql("workers_seen"), (now - LIVE_US, _MAX_WORKERS)):
+        for route in _parse_routes(routes_json):
+            worker_versions.setdefault(route, []).append(version)
+    rows = tx.rows(sql("envelopes"), (ENVELOPE_CAP + 1, _MAX_ROUTES + 1))
     waiting: dict[Route, int] = {}
     for handler, envelope, _, count, *_ in rows:
         waiting[handler, envelope] = waiting.get((handler, envelope), 0) + count
-    cut_held, cut_leased = (bool(rows) and rows[0][index] > ENVELOPE_CAP for index in (7, 8))
-    items = [
-        _envelope(row, decoded, waiting[row[0], row[1]] > ENVELOPE_CAP, cut_held=cut_held, cut_leased=cut_leased)
+    held_truncated, leased_truncated = (bool(rows) and rows[0][index] > ENVELOPE_CAP for index in (7, 8))
+    views = [
+        _envelope_view(
+            row,
+            worker_versions,
+            waiting[row[0], row[1]] > ENVELOPE_CAP,
+            held_truncated=held_truncated,
+            leased_truncated=leased_truncated,
+        )
         for row in rows
     ]
-    none = Count(0)
-    for route in sorted(decoded.keys() - waiting.keys()):
-        items.append(EnvelopeView(*route, None, none, none, none, None, *_worker_summary(decoded[route])))
-    items.sort(key=lambda item: (item.handler, item.envelope_version, item.policy_version or ""))
-    cut_flows = cut_held and rows[0][9] > _ROUTES
-    return Envelopes(now, tuple(items), not (cut_flows or cut_leased) and len(waiting) <= _ROUTES)
+    zero = Count(0)
+    for route in sorted(worker_versions.keys() - waiting.keys()):
+        views.append(EnvelopeView(*route, None, zero, zero, zero, None, *_worker_summary(worker_versions[route])))
+    views.sort(key=lambda view: (view.handler, view.envelope_version, view.policy_version or ""))
+    flows_truncated = held_truncated and rows[0][9] > _MAX_ROUTES
+    return Envelopes(now, tuple(views), not (flows_truncated or leased_truncated) and len(waiting) <= _MAX_ROUTES)
 
 
-def _envelope(
-    row: tuple[Any, ...], decoded: dict[Route, list[str]], cut: bool, *, cut_held: bool, cut_leased: bool
+def _envelope_view(
+    row: tuple[Any, ...],
+    worker_versions: dict[Route, list[str]],
+    waiting_truncated: bool,
+    *,
+    held_truncated: bool,
+    leased_truncated: bool,
 ) -> EnvelopeView:
     handler, envelope, policy, waiting, held, leased, oldest, *_ = row
     return EnvelopeView(
         handler,
         envelope,
         str(policy),
-        Count(min(waiting, ENVELOPE_CAP), cut),
-        Count(min(leased, ENVELOPE_CAP), cut_leased),
-        Count(min(held, ENVELOPE_CAP), cut_held),
+        Count(min(waiting, ENVELOPE_CAP), waiting_truncated),
+        Count(min(leased, ENVELOPE_CAP), leased_truncated),
+        Count(min(held, ENVELOPE_CAP), held_truncated),
         oldest,
-        *_worker_summary(decoded.get((handler, envelope), [])),
+        *_worker_summary(worker_versions.get((handler, envelope), [])),
     )
 
 
 def _worker_summary(versions: Iterable[str]) -> tuple[int, tuple[str, ...]]:
-    found = list(versions)
-    return len(found), tuple(sorted(set(found)))
+    version_list = list(versions)
+    return len(version_list), tuple(sorted(set(version_list)))
 
 
-def _routes(text: str) -> tuple[Route, ...]:
+def _parse_routes(text: str) -> tuple[Route, ...]:
     return tuple((handler, envelope) for handler, envelope in json.loads(text))

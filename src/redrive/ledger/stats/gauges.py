@@ -24,8 +24,8 @@ CAPS: Final = {"sqlite": 1_000_000, "postgres": 100_000}
 """Maximum exact count of unfinished deliveries and dead letters. Above it, PostgreSQL uses planner estimates."""
 STOPPED: Final = 100
 """Maximum number of paused destinations, and of disabled destinations, that are reported by name."""
-_TENANTS: Final = 1000
-_REDRIVES: Final = 100
+_MAX_TENANTS: Final = 1000
+_MAX_REPLAYS: Final = 100
 
 
 class StoppedDestination(NamedTuple):
@@ -82,13 +82,13 @@ def read(tx: Tx, estimate: int) -> Gauges:
     steady(tx, sort=False)
     cap = CAPS[tx.dialect]
     environment, _, _, schema, _ = tx.rows(sql("status_ledger"), (0,))[0]
-    letters, oldest = tx.rows(sql("metrics_letters"), (cap, _TENANTS))[0]
-    paused = pauses.in_force(tx, now)
-    kinds = dict.fromkeys((kind.label for kind in GateKind), 0)
-    for pause in paused:
-        kinds[pause.kind] += 1
-    names = [pause.name for pause in paused if pause.kind == GateKind.DESTINATION.label]
-    workers = tuple(slots for _, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS)))
+    dead_letters, oldest_dead_at = tx.rows(sql("metrics_letters"), (cap, _MAX_TENANTS))[0]
+    active_pauses = pauses.in_force(tx, now)
+    pauses_by_kind = dict.fromkeys((kind.label for kind in GateKind), 0)
+    for pause in active_pauses:
+        pauses_by_kind[pause.kind] += 1
+    paused_ids = [pause.name for pause in active_pauses if pause.kind == GateKind.DESTINATION.label]
+    worker_slots = tuple(slots for _, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS)))
     return Gauges(
         now_at=now,
         environment=environment,
@@ -96,57 +96,70 @@ def read(tx: Tx, estimate: int) -> Gauges:
         due=due,
         live=tx.rows(sql("metrics_live"), (cap,))[0][0],
         held=tx.rows(sql("metrics_held"), (cap,))[0][0],
-        dead_letters=letters,
-        oldest_dead_us=0 if oldest is None else max(0, now - oldest),
-        workers=workers,
-        stopped=_stopped(tx, names[:STOPPED]),
-        pauses=kinds,
+        dead_letters=dead_letters,
+        oldest_dead_us=0 if oldest_dead_at is None else max(0, now - oldest_dead_at),
+        workers=worker_slots,
+        stopped=_stopped_destinations(tx, paused_ids[:STOPPED]),
+        pauses=pauses_by_kind,
         releases=tuple(
             ActiveReplay(ReplayState(state), ReplayProgress(*counts), 1e9 / pace_ns)
-            for state, *counts, pace_ns in tx.rows(sql("metrics_releases"), (now, _REDRIVES))
+            for state, *counts, pace_ns in tx.rows(sql("metrics_releases"), (now, _MAX_REPLAYS))
         ),
-        jain=_jain(tx, now),
-        scheduled_until=_scheduled_until(tx, now, working=bool(workers)),
-        decisions=_decisions(tx),
+        jain=_jain_index(tx, now),
+        scheduled_until=_scheduled_until(tx, now, has_workers=bool(worker_slots)),
+        decisions=_enqueue_decisions(tx),
         deaths=tx.rows(sql("metrics_deaths"))[0][0],
         stuck_handlers=tuple(stuck.by_handler(tx, now).items()),
     )
 
 
-def _stopped(tx: Tx, paused: list[str]) -> tuple[StoppedDestination, ...]:
-    found = []
-    for name in paused:
-        rows = tx.rows(sql("why_destination"), (name,))
-        tenant, called = rows[0][:2] if rows else ("", name)
-        found.append(StoppedDestination(tenant, called, "paused"))
+def _stopped_destinations(tx: Tx, paused_ids: list[str]) -> tuple[StoppedDestination, ...]:
+    stopped = []
+    for destination_id in paused_ids:
+        rows = tx.rows(sql("why_destination"), (destination_id,))
+        tenant, display_name = rows[0][:2] if rows else ("", destination_id)
+        stopped.append(StoppedDestination(tenant, display_name, "paused"))
     disabled = tx.rows(sql("destinations_disabled"), (STOPPED,))
-    return (*found, *(StoppedDestination(tenant, name, "disabled") for _, tenant, name, _, _ in disabled))
+    return (*stopped, *(StoppedDestination(tenant, name, "disabled") for _, tenant, name, _, _ in disabled))
 
 
-def _jain(tx: Tx, now: int) -> float | None:
-    weights: dict[str, int] = dict(tx.rows(sql("metrics_weights"), (int(GateKind.TENANT), _TENANTS)))
+def _jain_index(tx: Tx, now: int) -> float | None:
+    weights: dict[str, int] = dict(tx.rows(sql("metrics_weights"), (int(GateKind.TENANT), _MAX_TENANTS)))
     since = now - now % MINUTE - MINUTE
-    served = tx.rows(sql("figures_tenants"), (since, _TENANTS))
+    served = tx.rows(sql("figures_tenants"), (since, _MAX_TENANTS))
     return fairness.jain(count / weights.get(tenant, 1) for tenant, count, _, _ in served)
 
 
-def _scheduled_until(tx: Tx, now: int, *, working: bool) -> int:
+def _scheduled_until(tx: Tx, now: int, *, has_workers: bool) -> int:
     """Return the time up to which schedules are processed, ignoring those removed from the application.
 
     A schedule counts as removed if workers are running but none of them defines it.
     """
-    late = [one for one in schedules.every(tx, now) if one.next_at < now - (LONGEST_WAIT if one.busy else 0)]
-    return min([now, *(one.next_at for one in late if one.live or (not working and _is_missed(tx, one)))])
+    overdue = [
+        schedule
+        for schedule in schedules.every(tx, now)
+        if schedule.next_at < now - (LONGEST_WAIT if schedule.busy else 0)
+    ]
+    return min(
+        [
+            now,
+            *(
+                schedule.next_at
+                for schedule in overdue
+                if schedule.live or (not has_workers and _is_missed(tx, schedule))
+            ),
+        ]
+    )
 
 
-def _is_missed(tx: Tx, one: schedules.ScheduleState) -> bool:
+def _is_missed(tx: Tx, schedule: schedules.ScheduleState) -> bool:
     """Return whether a schedule without a worker should still run, because it is neither paused nor removed."""
-    return one.paused_at is None and schedules.left_out_until(tx, one) is None
+    return schedule.paused_at is None and schedules.left_out_until(tx, schedule) is None
 
 
-def _decisions(tx: Tx) -> dict[str, int]:
+def _enqueue_decisions(tx: Tx) -> dict[str, int]:
     counts: dict[str, int] = dict(tx.rows(sql("rejections")))
-    decided = {what: counts.pop(REPEAT + what, 0) for what in ("duplicate", "conflict")}
+    repeat_counts = {decision: counts.pop(REPEAT + decision, 0) for decision in ("duplicate", "conflict")}
     counts.pop(OVER_CEILING, None)  # these were accepted, not rejected
     created = tx.rows(sql("metrics_created"))[0][0]
-    return {"created": created, **decided, "rejected": sum(counts.values())}
+    return {"created": created, **repeat_counts, "rejected": sum(counts.values())}

@@ -16,14 +16,14 @@ from redrive.ledger.queries.ambiguity import verdicts
 from redrive.ledger.records import Count
 from redrive.ledger.statements import sql, steady
 from redrive.ledger.stats import load
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import destinations
 from redrive.ledger.tx import Tx
 
 LOOKED: Final = 3_000
 """Maximum number of deliveries whose attempts are examined."""
 SEARCHED: Final = 50_000
 """Number of deliveries scanned for the ``ambiguous`` flag or a 5xx status if there are more than :data:`LOOKED`."""
-_LAST: Final = 2**63 - 1
+_MAX_INT64: Final = 2**63 - 1
 
 
 class FlowRange(NamedTuple):
@@ -32,8 +32,8 @@ class FlowRange(NamedTuple):
     route: int
     first_share: int = 0
     first_flow: int = 0
-    last_share: int = _LAST
-    last_flow: int = _LAST
+    last_share: int = _MAX_INT64
+    last_flow: int = _MAX_INT64
 
 
 def flows(
@@ -45,9 +45,9 @@ def flows(
 
     Returns None for a job destination, because its flows do not form a known index range.
     """
-    share = (0, _LAST) if tenant is None else (identity.share_of(tenant),) * 2
+    share_range = (0, _MAX_INT64) if tenant is None else (identity.share_of(tenant),) * 2
     if destination is not None:
-        registered = registry.find(tx, destination)
+        registered = destinations.find(tx, destination)
         if registered is None:
             return None
         if tenant not in (None, registered.tenant) or handler not in (None, WEBHOOK):
@@ -57,7 +57,7 @@ def flows(
         routes = sorted(identity.route_of(handler, version) for version in versions_of(CURRENT))
     else:
         routes = load.routes(tx)
-    return [FlowRange(route, share[0], 0, share[1], _LAST) for route in routes]
+    return [FlowRange(route, share_range[0], 0, share_range[1], _MAX_INT64) for route in routes]
 
 
 def _destination_flows(tenant: str, destination: str) -> Iterator[FlowRange]:
@@ -79,20 +79,20 @@ def tried(
     The claim index separates retries from first attempts, so a backlog of new work adds no cost.
     """
     steady(tx)
-    most = len(HoldReason) if holds is None else int(holds)
+    max_hold = len(HoldReason) if holds is None else int(holds)
     rows = list[tuple[int, int]]()
-    for one in chosen:
-        rows += tx.rows(sql("why_attempted"), (*one, most, LOOKED + 1 - len(rows)))
+    for flow_range in chosen:
+        rows += tx.rows(sql("why_attempted"), (*flow_range, max_hold, LOOKED + 1 - len(rows)))
         if len(rows) > LOOKED:
             break
     else:
-        return [seq for seq, wanted in rows if wanted], False
-    marked = list[int]()
-    for one in chosen:
-        if len(marked) < LOOKED:
-            values = (*one, most, SEARCHED // len(chosen) + 1, LOOKED - len(marked))
-            marked += (seq for (seq,) in tx.rows(sql("why_marked"), values))
-    return marked, True
+        return [seq for seq, is_match in rows if is_match], False
+    marked_seqs = list[int]()
+    for flow_range in chosen:
+        if len(marked_seqs) < LOOKED:
+            params = (*flow_range, max_hold, SEARCHED // len(chosen) + 1, LOOKED - len(marked_seqs))
+            marked_seqs += (seq for (seq,) in tx.rows(sql("why_marked"), params))
+    return marked_seqs, True
 
 
 def in_doubt(tx: Tx, seqs: Sequence[int]) -> list[int]:
@@ -105,14 +105,16 @@ def behind(tx: Tx, gate: Gate) -> Count | None:
 
     Returns None if the count cannot be determined.
     """
-    others = False
+    more_destinations = False
     if gate.kind is GateKind.CREDENTIAL:
-        named, others = sharing(tx, gate.name)
-        chosen = [flow for one in named for flow in flows(tx, destination=one) or ()]
+        destination_ids, more_destinations = sharing(tx, gate.name)
+        flow_ranges = [
+            flow for destination_id in destination_ids for flow in flows(tx, destination=destination_id) or ()
+        ]
     else:
-        known = flows(tx, **({} if gate.kind is GateKind.ALL else {gate.kind.label: gate.name}))
-        if known is None:
+        scope_flows = flows(tx, **({} if gate.kind is GateKind.ALL else {gate.kind.label: gate.name}))
+        if scope_flows is None:
             return None
-        chosen = known
-    found, more = tried(tx, chosen)
-    return Count(len(in_doubt(tx, found)), more or others)
+        flow_ranges = scope_flows
+    seqs, truncated = tried(tx, flow_ranges)
+    return Count(len(in_doubt(tx, seqs)), truncated or more_destinations)

@@ -33,13 +33,13 @@ LOOKED: Final = 10_000
 """Maximum number of deliveries that one backlog query scans."""
 ARRIVALS: Final = 10_000
 """Maximum number of enqueued deliveries counted when measuring a scope's arrival rate."""
-_SHORTER_US: Final = (60_000_000, 10_000_000, 1_000_000)
+_SHORTER_WINDOWS_US: Final = (60_000_000, 10_000_000, 1_000_000)
 _ORDER_SKEW_US: Final = 10_000_000
 """Allowance for seq order and timestamp order diverging under concurrent transactions."""
-_ENDED: Final = 2_000
+_FINISHED_SAMPLE_SIZE: Final = 2_000
 ROUTES: Final = 1_000
 WORKERS: Final = 1_000
-_LIMITED: Final = 50
+_MAX_LIMITED_SCOPES: Final = 50
 """Maximum number of limited scopes that ``status`` checks for overload."""
 
 
@@ -66,9 +66,9 @@ class WaitGroup(Record):
 
     def plus(self, other: WaitGroup) -> WaitGroup:
         """Merge two groups."""
-        first = min(self, other, key=lambda some: (some.at, some.seq))
+        earliest = min(self, other, key=lambda group: (group.at, group.seq))
         count = Count(self.count.count + other.count.count, self.count.more or other.count.more)
-        return WaitGroup(count, first.at, first.seq)
+        return WaitGroup(count, earliest.at, earliest.seq)
 
 
 Live = dict[WaitCondition, WaitGroup]
@@ -120,8 +120,8 @@ class Load(Record):
 
 def closed(view: GateView, now: int) -> bool:
     """Return whether a scope currently prevents new attempts from starting."""
-    tried = view.breaker_until_at is not None and view.breaker_until_at > now
-    return view.paused or view.blocked_until_at is not None or tried or view.tokens == 0 or view.full
+    breaker_open = view.breaker_until_at is not None and view.breaker_until_at > now
+    return view.paused or view.blocked_until_at is not None or breaker_open or view.tokens == 0 or view.full
 
 
 # --- backlog -----------------------------------------------------------------------------------------
@@ -139,17 +139,20 @@ def live(
     if tenant is not None and destination is None:
         return together(live_by_destination(tx, now, tenant, handler).values())
     steady(tx)
-    whole = tx.rows(sql("count_live"), (LOOKED + 1,))[0][0] <= LOOKED
-    if not whole and destination is not None:
+    is_complete = tx.rows(sql("count_live"), (LOOKED + 1,))[0][0] <= LOOKED
+    if not is_complete and destination is not None:
         rows = tx.rows(sql("why_newest_destination"), (destination, now, LOOKED))
     else:
         rows = tx.rows(sql("why_live"), (handler, destination, tenant, now, LOOKED))
-    found = {WaitCondition(what): WaitGroup(Count(count, not whole), at, seq) for what, count, at, seq in rows}
-    if not whole and tenant is not None and destination is not None:
-        line = _due_in_queue(tx, now, tenant, destination)
-        if line is not None and line.count.count > found.get(WaitCondition.DUE, line).count.count - 1:
-            found[WaitCondition.DUE] = line
-    return found
+    backlog = {
+        WaitCondition(condition): WaitGroup(Count(count, not is_complete), at, seq)
+        for condition, count, at, seq in rows
+    }
+    if not is_complete and tenant is not None and destination is not None:
+        queued = _due_in_queue(tx, now, tenant, destination)
+        if queued is not None and queued.count.count > backlog.get(WaitCondition.DUE, queued).count.count - 1:
+            backlog[WaitCondition.DUE] = queued
+    return backlog
 
 
 def routes(tx: Tx) -> list[int]:
@@ -164,20 +167,22 @@ def live_by_destination(tx: Tx, now: int, tenant: str, handler: str | None = Non
     :data:`LOOKED` deliveries have a deadline before it expires.
     """
     steady(tx)
-    found: dict[str, Live] = {}
+    backlogs: dict[str, Live] = {}
     rows = tx.rows(sql("why_live_tenant"), (share_of(tenant), handler, now, LOOKED + 1, json.dumps(routes(tx))))
-    for destination, what, count, at, seq, looked in rows:
-        found.setdefault(destination, {})[WaitCondition(what)] = WaitGroup(Count(count, looked > LOOKED), at, seq)
-    return found
+    for destination, condition, count, at, seq, scanned in rows:
+        backlogs.setdefault(destination, {})[WaitCondition(condition)] = WaitGroup(
+            Count(count, scanned > LOOKED), at, seq
+        )
+    return backlogs
 
 
 def together(parts: Iterable[Live]) -> Live:
     """Merge several backlog summaries."""
-    found: Live = {}
-    for part in parts:
-        for what, some in part.items():
-            found[what] = found[what].plus(some) if what in found else some
-    return found
+    merged: Live = {}
+    for backlog in parts:
+        for condition, group in backlog.items():
+            merged[condition] = merged[condition].plus(group) if condition in merged else group
+    return merged
 
 
 def _due_in_queue(tx: Tx, now: int, tenant: str, destination: str) -> WaitGroup | None:
@@ -209,20 +214,22 @@ class LoadMeter:
             for routes, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS))
         ]
         since = now - window_us
-        *_, attempts, busy = tx.rows(sql("figures_work"), (since - since % MINUTE,))[0]
-        self.attempt_us = busy / attempts if attempts else None
-        self.attempts_each = fairness.expected_attempts(*tx.rows(sql("figures_ended"), (now, _ENDED))[0])
+        *_, attempts, busy_us = tx.rows(sql("figures_work"), (since - since % MINUTE,))[0]
+        self.attempt_us = busy_us / attempts if attempts else None
+        self.attempts_each = fairness.expected_attempts(*tx.rows(sql("figures_ended"), (now, _FINISHED_SAMPLE_SIZE))[0])
         self.names = ScopeFormatter(tx)
-        self._lows: dict[int, int] = {}
+        self._min_seq_cache: dict[int, int] = {}
 
-    def _low(self, since: int) -> int:
+    def _min_seq_since(self, since: int) -> int:
         """Return an approximate lower bound on the seqs enqueued after ``since``. Seqs increase with ledger time."""
-        if since not in self._lows:
-            low, top = self.tx.rows(sql("figures_span"))[0]
-            self._lows[since] = 0 if low is None else self._first_at(since - _ORDER_SKEW_US, low, top + 1)
-        return self._lows[since]
+        if since not in self._min_seq_cache:
+            min_seq, max_seq = self.tx.rows(sql("figures_span"))[0]
+            self._min_seq_cache[since] = (
+                0 if min_seq is None else self._first_seq_at(since - _ORDER_SKEW_US, min_seq, max_seq + 1)
+            )
+        return self._min_seq_cache[since]
 
-    def _first_at(self, instant: int, lower: int, upper: int) -> int:
+    def _first_seq_at(self, instant: int, lower: int, upper: int) -> int:
         """Binary-search for the lowest seq from ``lower`` to ``upper`` that was enqueued at ``instant`` or later."""
         while lower < upper:
             middle = (lower + upper) // 2
@@ -238,104 +245,113 @@ class LoadMeter:
 
         If the window contains more than :data:`ARRIVALS` deliveries, a shorter, more recent window is used.
         """
-        spans = [window_us, *(shorter for shorter in _SHORTER_US if shorter < window_us)]
-        for lasted in spans:
-            matched, looked = self._accepted(gate, self.now - lasted)
-            if looked < ARRIVALS:
-                return fairness.per_second(matched, lasted) if lasted == window_us else matched * 1e6 / lasted
-        return matched * 1e6 / lasted
+        spans_us = [window_us, *(shorter_us for shorter_us in _SHORTER_WINDOWS_US if shorter_us < window_us)]
+        for span_us in spans_us:
+            matched, scanned = self._count_arrivals(gate, self.now - span_us)
+            if scanned < ARRIVALS:
+                return fairness.per_second(matched, span_us) if span_us == window_us else matched * 1e6 / span_us
+        return matched * 1e6 / span_us
 
-    def _accepted(self, gate: Gate, since: int) -> tuple[int, int]:
+    def _count_arrivals(self, gate: Gate, since: int) -> tuple[int, int]:
         """Return the number of recent deliveries in a scope, and the number scanned to find them."""
-        low = self._low(since)
+        min_seq = self._min_seq_since(since)
         if gate.kind is GateKind.DESTINATION:
-            found = self.tx.rows(sql("figures_arrivals_destination"), (low, since, gate.name, ARRIVALS))
+            rows = self.tx.rows(sql("figures_arrivals_destination"), (min_seq, since, gate.name, ARRIVALS))
         elif gate.kind is GateKind.TENANT:
-            found = self.tx.rows(sql("figures_arrivals_tenant"), (low, since, gate.name, ARRIVALS))
+            rows = self.tx.rows(sql("figures_arrivals_tenant"), (min_seq, since, gate.name, ARRIVALS))
         else:
             name = gate.name if gate.kind is GateKind.HANDLER else None
-            found = self.tx.rows(sql("figures_arrivals"), (low, since, name, ARRIVALS))
-        return found[0][0], found[0][-1]
+            rows = self.tx.rows(sql("figures_arrivals"), (min_seq, since, name, ARRIVALS))
+        return rows[0][0], rows[0][-1]
 
     def load(self, gate: Gate, waiting: Count | None = None) -> Load:
         """Compare a scope's load with its maximum throughput. ``waiting`` is queried if it is not given."""
-        over, handler = self.over(gate)
-        serving = [slots for handlers, slots in self.fleet if handler is None or handler in handlers]
-        slots, attempt_us = sum(serving), self.attempt_us
-        if serving and not slots:  # older releases do not report their slots
-            slots, attempt_us = len(serving), None
-        rate_at, rate = _tightest_rate([self.gates[one] for one in over if one in self.gates])
-        held = [self.gates[one] for one in over if one in self.gates and self.gates[one].concurrency is not None]
-        place_of = min(held, key=lambda view: view.concurrency or 0, default=None)
-        most = None if place_of is None else place_of.concurrency
-        ceiling = fairness.capacity(slots, attempt_us, None if rate is None else rate.per_second, most)
+        scopes, handler = self.over(gate)
+        worker_slots = [slots for handlers, slots in self.fleet if handler is None or handler in handlers]
+        slots, attempt_us = sum(worker_slots), self.attempt_us
+        if worker_slots and not slots:  # older releases do not report their slots
+            slots, attempt_us = len(worker_slots), None
+        rate_gate, rate = _tightest_rate([self.gates[scope] for scope in scopes if scope in self.gates])
+        limited_views = [
+            self.gates[scope] for scope in scopes if scope in self.gates and self.gates[scope].concurrency is not None
+        ]
+        tightest_view = min(limited_views, key=lambda view: view.concurrency or 0, default=None)
+        max_concurrency = None if tightest_view is None else tightest_view.concurrency
+        capacity = fairness.capacity(slots, attempt_us, None if rate is None else rate.per_second, max_concurrency)
         arrivals = self.arrivals(gate, self.window_us)
-        lately = self.arrivals(gate, MINUTE) * self.attempts_each
-        offered = arrivals * self.attempts_each
+        recent_rate = self.arrivals(gate, MINUTE) * self.attempts_each
+        offered_rate = arrivals * self.attempts_each
         if waiting is None:
             waiting = self.waiting(gate)
-        over_it = fairness.overloaded(ceiling, offered, lately, waiting.count)
-        bounds = {Bottleneck.RATE: rate_at, Bottleneck.CONCURRENCY: None if place_of is None else place_of.gate}.get(
-            ceiling.bound
-        )
+        is_overloaded = fairness.overloaded(capacity, offered_rate, recent_rate, waiting.count)
+        bottleneck = {
+            Bottleneck.RATE: rate_gate,
+            Bottleneck.CONCURRENCY: None if tightest_view is None else tightest_view.gate,
+        }.get(capacity.bound)
         return Load(
             kind=gate.kind.label,
             name=gate.name,
             whose=self.names.gate(gate),
-            workers=len(serving),
-            slots=sum(serving),
+            workers=len(worker_slots),
+            slots=sum(worker_slots),
             attempt_us=None if self.attempt_us is None else round(self.attempt_us),
             rate=None if rate is None else str(rate),
-            rate_of=None if rate_at is None else self.names.gate(rate_at),
-            concurrency=most,
-            concurrency_of=None if place_of is None else self.names.gate(place_of.gate),
-            permit_at=None if bounds is None else self.names.options(bounds),
-            admit_at=self.names.options(gate if gate.kind is not GateKind.ALL else self._busiest) if over_it else None,
-            per_second=ceiling.per_second,
-            bound=ceiling.bound.value,
+            rate_of=None if rate_gate is None else self.names.gate(rate_gate),
+            concurrency=max_concurrency,
+            concurrency_of=None if tightest_view is None else self.names.gate(tightest_view.gate),
+            permit_at=None if bottleneck is None else self.names.options(bottleneck),
+            admit_at=self.names.options(gate if gate.kind is not GateKind.ALL else self._busiest_handler)
+            if is_overloaded
+            else None,
+            per_second=capacity.per_second,
+            bound=capacity.bound.value,
             window_us=self.window_us,
             arrivals_per_second=round(arrivals, 4),
             attempts_each=round(self.attempts_each, 3),
-            offered_per_second=round(offered, 4),
+            offered_per_second=round(offered_rate, 4),
             waiting=waiting,
-            drain_us=fairness.drain_us(waiting.count, self.attempts_each, ceiling.per_second, offered),
-            over=over_it,
+            drain_us=fairness.drain_us(waiting.count, self.attempts_each, capacity.per_second, offered_rate),
+            over=is_overloaded,
         )
 
     @cached_property
-    def _busiest(self) -> Gate:
+    def _busiest_handler(self) -> Gate:
         """The handler with the most due deliveries."""
-        most, found = -1, Gate(GateKind.HANDLER, WEBHOOK)
+        max_due, busiest = -1, Gate(GateKind.HANDLER, WEBHOOK)
         for (route,) in self.tx.rows(sql("routes_waiting"), (ROUTES,)):
-            due = sum(self.tx.rows(sql("route_due"), (route, rank, self.now, LOOKED))[0][0] for rank in range(4))
-            if due > most:
-                most, found = due, Gate(GateKind.HANDLER, self.tx.rows(sql("route_name"), (route,))[0][0])
-        return found
+            due = sum(
+                self.tx.rows(sql("route_due"), (route, priority, self.now, LOOKED))[0][0] for priority in range(4)
+            )
+            if due > max_due:
+                max_due, busiest = due, Gate(GateKind.HANDLER, self.tx.rows(sql("route_name"), (route,))[0][0])
+        return busiest
 
     def over(self, gate: Gate) -> tuple[Sequence[Gate], str | None]:
         """Return the limit scopes that contain ``gate``, including itself, and its deliveries' handler if known."""
-        everything = Gate(GateKind.ALL)
+        global_gate = Gate(GateKind.ALL)
         if gate.kind is GateKind.HANDLER:
-            return (everything, gate), gate.name
+            return (global_gate, gate), gate.name
         if gate.kind is GateKind.DESTINATION:
             rows = self.tx.rows(sql("why_destination"), (gate.name,))
             if rows:
                 return gates.names(self.tx, WEBHOOK, gate.name, rows[0][0]), WEBHOOK
-        return ((everything,) if gate == everything else (everything, gate)), None
+        return ((global_gate,) if gate == global_gate else (global_gate, gate)), None
 
     def waiting(self, *gates: Gate) -> Count:
         """Count the due deliveries that belong to all the given scopes, which must be of different kinds."""
-        found = live(
+        backlog = live(
             self.tx, self.now, **{gate.kind.label: gate.name for gate in gates if gate.kind is not GateKind.ALL}
         )
-        parts = [found[what].count for what in (WaitCondition.DUE, WaitCondition.SOLO) if what in found]
-        return Count(sum(part.count for part in parts), any(part.more for part in parts))
+        counts = [
+            backlog[condition].count for condition in (WaitCondition.DUE, WaitCondition.SOLO) if condition in backlog
+        ]
+        return Count(sum(count.count for count in counts), any(count.more for count in counts))
 
 
-def _tightest_rate(over: Sequence[GateView]) -> tuple[Gate | None, Rate | None]:
-    rates = [(Rate.parse(view.rate), view.gate) for view in over if view.rate is not None]
-    rate, whose = min(rates, key=lambda pair: pair[0].per_second, default=(None, None))
-    return whose, rate
+def _tightest_rate(views: Sequence[GateView]) -> tuple[Gate | None, Rate | None]:
+    rates = [(Rate.parse(view.rate), view.gate) for view in views if view.rate is not None]
+    rate, gate = min(rates, key=lambda pair: pair[0].per_second, default=(None, None))
+    return gate, rate
 
 
 def overloads(tx: Tx, now: int, due: Count) -> tuple[Load, ...]:
@@ -343,20 +359,20 @@ def overloads(tx: Tx, now: int, due: Count) -> tuple[Load, ...]:
     if not due.count:
         return ()
     meter = LoadMeter(tx, now)
-    everything = meter.load(Gate(GateKind.ALL), due)
-    return (*((everything,) if everything.over else ()), *limited_overloads(meter))
+    total_load = meter.load(Gate(GateKind.ALL), due)
+    return (*((total_load,) if total_load.over else ()), *limited_overloads(meter))
 
 
 def limited_overloads(meter: LoadMeter) -> list[Load]:
     """Return the overloaded handlers, destinations and tenants that have a rate or concurrency limit."""
-    found = []
-    limited = [
+    overloaded = []
+    limited_gates = [
         view.gate
         for view in meter.gates.values()
         if (view.rate is not None or view.concurrency is not None)
         and view.gate.kind in (GateKind.HANDLER, GateKind.DESTINATION, GateKind.TENANT)
     ]
-    for gate in limited[:_LIMITED]:
+    for gate in limited_gates[:_MAX_LIMITED_SCOPES]:
         if meter.load(gate, Count(1)).over and (load := meter.load(gate)).over:
-            found.append(load)
-    return found
+            overloaded.append(load)
+    return overloaded

@@ -28,36 +28,40 @@ def startable(tx: Tx, now: int, routes: Iterable[tuple[str, int]], cap: int) -> 
     """
     steady(tx, sort=False)
     now = ledger_now(tx, now)
-    own = {route_of(*route) for route in routes}
-    found, oldest = _count(tx, now, {Gate(GateKind.ALL): cap} | _limited(tx, now, cap), own.__contains__, FLOWS + 1)
-    return found.count, oldest
+    route_ids = {route_of(*route) for route in routes}
+    startable_count, oldest = _count_startable(
+        tx, now, {Gate(GateKind.ALL): cap} | _limited_scopes(tx, now, cap), route_ids.__contains__, FLOWS + 1
+    )
+    return startable_count.count, oldest
 
 
 def of_all_handlers(tx: Tx, now: int, due: Count) -> Count:
     """Return how many of the ``due`` deliveries, which no scope blocks, fit within concurrency and rate limits."""
-    limited = _limited(tx, now, due.count) if due.count else {}
-    if not limited:
+    capacities = _limited_scopes(tx, now, due.count) if due.count else {}
+    if not capacities:
         return due
     steady(tx, sort=False)
-    found, _ = _count(tx, now, {Gate(GateKind.ALL): due.count} | limited, lambda route: True, COUNTED_GROUPS)
-    return due if found.count == due.count else found
+    startable_count, _ = _count_startable(
+        tx, now, {Gate(GateKind.ALL): due.count} | capacities, lambda route: True, COUNTED_GROUPS
+    )
+    return due if startable_count.count == due.count else startable_count
 
 
-def _limited(tx: Tx, now: int, cap: int) -> dict[Gate, int]:
+def _limited_scopes(tx: Tx, now: int, cap: int) -> dict[Gate, int]:
     """Return the free capacity of each scope that allows fewer than ``cap`` attempts to start."""
-    return {view.gate: free for view in gates.every(tx, now) if (free := _room(view, now, cap)) < cap}
+    return {view.gate: free for view in gates.every(tx, now) if (free := _free_capacity(view, now, cap)) < cap}
 
 
-def _count(
-    tx: Tx, now: int, room: dict[Gate, int], includes: Callable[[int], bool], queries: int
+def _count_startable(
+    tx: Tx, now: int, room: dict[Gate, int], includes: Callable[[int], bool], queries_left: int
 ) -> tuple[Count, int | None]:
     """Fill each scope's ``room`` with due deliveries of the included routes. Return their count and oldest due time.
 
-    After ``queries`` count queries, each remaining flow counts as one delivery.
+    After ``queries_left`` count queries, each remaining flow counts as one delivery.
     """
     admitted: list[tuple[int, int]] = []
 
-    def limits(names: list[str | None]) -> tuple[Gate, ...]:
+    def limited_scopes(names: list[str | None]) -> tuple[Gate, ...]:
         scopes = (Gate(kind, name) for kind, name in zip(_KINDS, names, strict=True) if name)
         return (Gate(GateKind.ALL), *(scope for scope in scopes if scope in room))
 
@@ -68,29 +72,29 @@ def _count(
                 room[scope] -= count
 
     flows = tx.rows(sql("due_flows"), (now, FLOWS + 1))
-    grouped = defaultdict(list)
+    flows_by_scopes = defaultdict(list)
     for route, lane, share, flow, is_due, *names in flows:
         if is_due and includes(route):
-            grouped[limits(names)].append((route, lane, share, flow))
-    for scopes, members in grouped.items():
-        if most := min(room[scope] for scope in scopes):
-            queries -= 1
-            if queries < 0:
+            flows_by_scopes[limited_scopes(names)].append((route, lane, share, flow))
+    for scopes, members in flows_by_scopes.items():
+        if free_capacity := min(room[scope] for scope in scopes):
+            queries_left -= 1
+            if queries_left < 0:
                 admit(scopes, len(members), now)
             else:
-                admit(scopes, *tx.rows(sql("due_in_line"), (json.dumps(members), now, most))[0])
-    aside = tx.rows(sql("due_aside"), (now, FLOWS + 1))
-    for route, count, due_at, *names in aside:
+                admit(scopes, *tx.rows(sql("due_in_line"), (json.dumps(members), now, free_capacity))[0])
+    staged_rows = tx.rows(sql("due_aside"), (now, FLOWS + 1))
+    for route, count, due_at, *names in staged_rows:
         if includes(route):
-            admit(limits(names), count, due_at)
-    truncated = queries < 0 or len(flows) > FLOWS or sum(row[1] for row in aside) > FLOWS
+            admit(limited_scopes(names), count, due_at)
+    truncated = queries_left < 0 or len(flows) > FLOWS or sum(row[1] for row in staged_rows) > FLOWS
     if truncated and not admitted:
         admit((Gate(GateKind.ALL),), 1, 0)
     total = Count(sum(count for count, _ in admitted), truncated)
     return total, min((due_at for _, due_at in admitted), default=None)
 
 
-def _room(view: gates.GateView, now: int, cap: int) -> int:
+def _free_capacity(view: gates.GateView, now: int, cap: int) -> int:
     """Return how many attempts a limit scope allows to start now, up to ``cap``."""
     if reopens_at(view) > now:
         return 0

@@ -22,9 +22,9 @@ CAP: Final = 100_000
 """Cap on the counts of finished deliveries and of each group of waiting deliveries."""
 LIVE_CAP: Final = 1_000_000
 """Cap on the count of unfinished deliveries. It is an index-only scan of about 50 million entries a second."""
-_MANY: Final = 1000
-_DISABLED: Final = 100
-_CLOSED: Final = 20
+_MAX_ROWS: Final = 1000
+_MAX_DISABLED: Final = 100
+_MAX_BLOCKED: Final = 20
 
 
 def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
@@ -35,21 +35,21 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
     the number of finished deliveries.
     """
     steady(tx, sort=False)
-    environment, created_at, stored, schema, accepted = tx.rows(sql("status_ledger"), (CAP + 1,))[0]
-    now = max(now, stored) if tx.dialect == "sqlite" else stored
-    host = host_now if host_now is not None else time.time_ns() // 1000
+    environment, created_at, stored_now, schema, accepted = tx.rows(sql("status_ledger"), (CAP + 1,))[0]
+    now = max(now, stored_now) if tx.dialect == "sqlite" else stored_now
+    host_time = host_now if host_now is not None else time.time_ns() // 1000
     leases, oldest_lease, expired = tx.rows(sql("leases"), (now,))[0]
-    workers = _workers(tx, now)
-    due, oldest_due, unclaimed = _waiting(tx, now, workers)
-    dispositions, held, singly = _dispositions(tx, leases)
-    closed = _closed(tx, now)
-    duplicates, conflicts, rows = tx.rows(sql("repeats_total"), (CAP + 1,))[0]
+    workers = _live_workers(tx, now)
+    due, oldest_due, unclaimed = _summarize_waiting(tx, now, workers)
+    dispositions, held, held_by_operator = _count_by_state(tx, leases)
+    blocked_scopes = _blocked_scopes(tx, now)
+    duplicates, conflicts, repeat_rows = tx.rows(sql("repeats_total"), (CAP + 1,))[0]
     return StatusView(
         environment=environment,
         schema_version=schema,
         created_at=created_at,
         now_at=now,
-        skew_us=stored - host if stored > host else 0,
+        skew_us=stored_now - host_time if stored_now > host_time else 0,
         accepted=_capped(accepted),
         dispositions=dispositions,
         due=due,
@@ -57,25 +57,25 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
         oldest_lease_us=None if oldest_lease is None else now - oldest_lease,
         expired_leases=expired,
         held=held,
-        held_singly=singly,
-        disabled=tuple(DisabledDestination(*row) for row in tx.rows(sql("destinations_disabled"), (_DISABLED,))),
+        held_singly=held_by_operator,
+        disabled=tuple(DisabledDestination(*row) for row in tx.rows(sql("destinations_disabled"), (_MAX_DISABLED,))),
         pauses=pauses.in_force(tx, now),
         dead_letters_open=_capped(tx.rows(sql("count_dead_letters"), (CAP + 1,))[0][0]),
         workers=workers,
         unclaimed=unclaimed,
         rejections={code: count for code, count in tx.rows(sql("rejections")) if not code.startswith(REPEAT)},
-        duplicates=Count(duplicates, rows > CAP),
-        conflicts=Count(conflicts, rows > CAP),
+        duplicates=Count(duplicates, repeat_rows > CAP),
+        conflicts=Count(conflicts, repeat_rows > CAP),
         receiver_duplicates=tx.rows(sql("receiver_duplicates_total"))[0][0],
-        wal_defect=_defect(tx),
+        wal_defect=_wal_defect(tx),
         overloads=overloads(tx, now, due),
-        closed=tuple(closed[:_CLOSED]),
-        closed_total=len(closed),
+        closed=tuple(blocked_scopes[:_MAX_BLOCKED]),
+        closed_total=len(blocked_scopes),
         stuck_handlers=stuck.by_handler(tx, now),
     )
 
 
-def _closed(tx: Tx, now: int) -> list[GateView]:
+def _blocked_scopes(tx: Tx, now: int) -> list[GateView]:
     """Return the scopes that are blocked or whose circuit breaker is not closed. Only restricted scopes have rows."""
     return [
         view
@@ -84,7 +84,7 @@ def _closed(tx: Tx, now: int) -> list[GateView]:
     ]
 
 
-def _defect(tx: Tx) -> str | None:
+def _wal_defect(tx: Tx) -> str | None:
     if tx.dialect != "sqlite":
         return None
     from redrive.ledger.sqlite.connect import wal_defect
@@ -92,11 +92,11 @@ def _defect(tx: Tx) -> str | None:
     return wal_defect()
 
 
-def _capped(counted: int) -> Count:
-    return Count(min(counted, CAP), counted > CAP)
+def _capped(count: int) -> Count:
+    return Count(min(count, CAP), count > CAP)
 
 
-def _workers(tx: Tx, now: int) -> tuple[WorkerView, ...]:
+def _live_workers(tx: Tx, now: int) -> tuple[WorkerView, ...]:
     return tuple(
         WorkerView(
             name,
@@ -108,20 +108,22 @@ def _workers(tx: Tx, now: int) -> tuple[WorkerView, ...]:
             seen_at,
         )
         for name, host, pid, version, routes, started_at, seen_at in tx.rows(
-            sql("workers_seen"), (now - LIVE_US, _MANY)
+            sql("workers_seen"), (now - LIVE_US, _MAX_ROWS)
         )
     )
 
 
-def _waiting(tx: Tx, now: int, workers: tuple[WorkerView, ...]) -> tuple[Count, int | None, tuple[UnclaimedWork, ...]]:
+def _summarize_waiting(
+    tx: Tx, now: int, workers: tuple[WorkerView, ...]
+) -> tuple[Count, int | None, tuple[UnclaimedWork, ...]]:
     """Return the number of due deliveries, their oldest due time, and the handler versions with work but no worker.
 
     Held deliveries are excluded.
     """
-    known = {route for worker in workers for route in worker.routes}
+    served_routes = {route for worker in workers for route in worker.routes}
     total, oldest = 0, None
     unclaimed = []
-    for (route,) in tx.rows(sql("routes_waiting"), (_MANY,)):
+    for (route,) in tx.rows(sql("routes_waiting"), (_MAX_ROWS,)):
         for priority in range(4):
             cap = CAP + 1 - min(total, CAP)
             count, since = tx.rows(sql("route_due"), (route, priority, now, cap))[0]
@@ -129,38 +131,38 @@ def _waiting(tx: Tx, now: int, workers: tuple[WorkerView, ...]) -> tuple[Count, 
             if since is not None:
                 oldest = since if oldest is None else min(oldest, since)
         handler, version = tx.rows(sql("route_name"), (route,))[0]
-        if (handler, version) not in known:
+        if (handler, version) not in served_routes:
             waiting = tx.rows(sql("route_waiting"), (route, CAP + 1))[0][0]
             unclaimed.append(UnclaimedWork(handler, version, _capped(waiting)))
-    unclaimed.sort(key=lambda item: (item.handler, item.envelope_version))
+    unclaimed.sort(key=lambda entry: (entry.handler, entry.envelope_version))
     return _capped(total), oldest, tuple(unclaimed)
 
 
-def _dispositions(tx: Tx, leased: int) -> tuple[dict[str, Count], Count, Count]:
+def _count_by_state(tx: Tx, leased: int) -> tuple[dict[str, Count], Count, Count]:
     """Return the counts by state, the number of held deliveries, and the number held by an operator.
 
     Unfinished and dead deliveries are counted through indexes. Other states are counted among the newest :data:`CAP`
     deliveries, so they are lower bounds on a larger ledger.
     """
-    newest: dict[int, int] = {}
-    held = singly = looked = 0
+    recent_counts: dict[int, int] = {}
+    held = held_by_operator = scanned = 0
     for disposition, hold, count in tx.rows(sql("count_newest"), (CAP + 1,)):
-        newest[disposition] = newest.get(disposition, 0) + count
-        looked += count
+        recent_counts[disposition] = recent_counts.get(disposition, 0) + count
+        scanned += count
         if hold != HoldReason.NONE and disposition == Disposition.WAITING:
             held += count
-            singly += count if hold != HoldReason.DESTINATION_DISABLED else 0
-    whole = looked <= CAP
-    counts = {d.label: Count(newest.get(d, 0), not whole) for d in Disposition}
-    if whole:
-        return counts, Count(held), Count(singly)
+            held_by_operator += count if hold != HoldReason.DESTINATION_DISABLED else 0
+    is_complete = scanned <= CAP
+    counts = {state.label: Count(recent_counts.get(state, 0), not is_complete) for state in Disposition}
+    if is_complete:
+        return counts, Count(held), Count(held_by_operator)
     live = tx.rows(sql("count_live"), (LIVE_CAP + 1,))[0][0]
     ready = tx.rows(sql("count_ready"), (LIVE_CAP + 1,))[0][0]
     counts[Disposition.WAITING.label] = Count(min(live, LIVE_CAP) - leased, live > LIVE_CAP)
     counts[Disposition.LEASED.label] = Count(leased)
-    _, letters, redriven = tx.rows(sql("count_dead_letters"), (LIVE_CAP + 1,))[0]
-    if letters <= LIVE_CAP:
+    _, dead_letters, replayed = tx.rows(sql("count_dead_letters"), (LIVE_CAP + 1,))[0]
+    if dead_letters <= LIVE_CAP:
         # Each dead delivery has exactly one dead letter that has not been replayed.
-        counts[Disposition.DEAD.label] = Count(letters - redriven)
-    exact = live <= LIVE_CAP and ready <= LIVE_CAP
-    return counts, Count(live - leased - ready) if exact else Count(held, True), Count(singly, True)
+        counts[Disposition.DEAD.label] = Count(dead_letters - replayed)
+    is_exact = live <= LIVE_CAP and ready <= LIVE_CAP
+    return counts, Count(live - leased - ready) if is_exact else Count(held, True), Count(held_by_operator, True)

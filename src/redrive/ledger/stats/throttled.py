@@ -39,15 +39,15 @@ class DueWork:
 
 def closed_gates(tx: Tx, now: int) -> dict[Gate, int]:
     """Map each blocked scope to the time it reopens. Concurrency limits are excluded, since slots free up any time."""
-    found = {view.gate: reopens_at(view) for view in gates.every(tx, now)}
-    return {gate: until for gate, until in found.items() if until > now + SOON_US}
+    reopen_times = {view.gate: reopens_at(view) for view in gates.every(tx, now)}
+    return {gate: until for gate, until in reopen_times.items() if until > now + SOON_US}
 
 
 def reopens_at(view: GateView) -> int:
     """Return when a scope's pause, block, open circuit breaker and rate limit wait all end, or 0 if it has none."""
-    paused = (view.paused_until_at or FOREVER) if view.paused else 0
-    tried = (view.breaker_until_at or 0) if view.breaker != Breaker.CLOSED.label else 0
-    return max(paused, tried, view.blocked_until_at or 0, view.next_token_at or 0)
+    paused_until = (view.paused_until_at or FOREVER) if view.paused else 0
+    breaker_until = (view.breaker_until_at or 0) if view.breaker != Breaker.CLOSED.label else 0
+    return max(paused_until, breaker_until, view.blocked_until_at or 0, view.next_token_at or 0)
 
 
 def due_work(
@@ -60,28 +60,28 @@ def due_work(
     ``closed`` is the result of :func:`closed_gates`.
     """
     flows = tx.rows(sql("due_flows"), (now, FLOWS + 1))
-    aside = tx.rows(sql("due_aside"), (now, FLOWS + 1))
-    cut = len(flows) > FLOWS or sum(many for _, many, *_ in aside) > FLOWS
-    free, gated, opens = _Part(), _Part(), FOREVER
-    for route, lane, share, flow, due, *names in flows:
-        if due and mine(route):
+    staged_rows = tx.rows(sql("due_aside"), (now, FLOWS + 1))
+    truncated = len(flows) > FLOWS or sum(count for _, count, *_ in staged_rows) > FLOWS
+    free, blocked, opens_at = _Part(), _Part(), FOREVER
+    for route, lane, share, flow, is_due, *names in flows:
+        if is_due and mine(route):
             until = _closed_until(closed, *names)
-            (gated if until else free).flows.append((route, lane, share, flow))
-            opens = min(opens, until or FOREVER)
-    for route, many, since, *names in aside:
+            (blocked if until else free).flows.append((route, lane, share, flow))
+            opens_at = min(opens_at, until or FOREVER)
+    for route, count, since, *names in staged_rows:
         if mine(route):
             until = _closed_until(closed, *names)
-            (gated if until else free).add(many, since)
-            opens = min(opens, until or FOREVER)
-    for part in (free, gated):
+            (blocked if until else free).add(count, since)
+            opens_at = min(opens_at, until or FOREVER)
+    for part in (free, blocked):
         if part.flows:
             part.add(*tx.rows(sql("due_in_line"), (json.dumps(part.flows), now, cap + 1))[0])
-    everything = Gate(GateKind.ALL) in closed
+    all_blocked = Gate(GateKind.ALL) in closed
     return DueWork(
-        free=free.counted(cap, cut and not everything),
+        free=free.counted(cap, truncated and not all_blocked),
         free_since=free.since,
-        gated=gated.counted(cap, cut and everything),
-        opens_at=None if opens == FOREVER else opens,
+        gated=blocked.counted(cap, truncated and all_blocked),
+        opens_at=None if opens_at == FOREVER else opens_at,
     )
 
 
@@ -91,13 +91,13 @@ class _Part:
     count: int = 0
     since: int | None = None
 
-    def add(self, many: int, since: int | None) -> None:
-        self.count += many
+    def add(self, count: int, since: int | None) -> None:
+        self.count += count
         if since is not None:
             self.since = since if self.since is None else min(since, self.since)
 
-    def counted(self, cap: int, more: bool) -> Count:
-        return Count(min(max(self.count, int(more)), cap), more or self.count > cap)
+    def counted(self, cap: int, truncated: bool) -> Count:
+        return Count(min(max(self.count, int(truncated)), cap), truncated or self.count > cap)
 
 
 def _closed_until(

@@ -105,9 +105,9 @@ def append_audit(
     if reason is not None:
         check_reason(reason)
     tx.rows(sql("audit_lock"))
-    last = tx.rows(sql("audit_last"))
-    prev: bytes = last[0][0] if last else GENESIS
+    last_rows = tx.rows(sql("audit_last"))
+    previous_digest: bytes = last_rows[0][0] if last_rows else GENESIS
     role, source = (actor.role.label, actor.source) if isinstance(actor, Actor) else (None, None)
-    digest = audit_digest(prev, now, actor, action, target, reason, before, after, role, source)
+    digest = audit_digest(previous_digest, now, actor, action, target, reason, before, after, role, source)
     tx.run(sql("audit_insert"), (now, actor, action, target, reason, before, after, digest, role, source))
     return digest

@@ -25,7 +25,7 @@ KEPT_US: Final = 8 * DAY
 """Idle time after which a pair's counters are deleted. Long enough to keep those of weekly jobs."""
 SHARDS: Final = 8
 """Rows per counter, to reduce lock contention between workers."""
-_MARK: Final = WorkerCounter.RECEIVER_DUPLICATES
+_MARKER_COUNTER: Final = WorkerCounter.RECEIVER_DUPLICATES
 _ATTEMPT_BUCKETS: Final = bucket_names(ATTEMPT_S)
 _COMPLETION_BUCKETS: Final = bucket_names(COMPLETION_S)
 _COMPLETION_US: Final = microseconds(COMPLETION_S)
@@ -50,56 +50,58 @@ def add(tx: Tx, now: int, worker: int, report: WorkerReport) -> None:
     """Add a worker's report to the counters."""
     if not report.ends:
         return
-    places = _places(tx, {(end.handler, end.destination) for end in report.ends})
+    labels = _assign_labels(tx, {(outcome.handler, outcome.destination) for outcome in report.ends})
     sums: Counter[_Key] = Counter()
-    for end in report.ends:
-        handler, destination, is_new = places[end.handler, end.destination]
-        sums[WorkerCounter.ATTEMPTS, handler, destination, f"{end.outcome} {end.category}"] += end.attempts
-        if is_new or end.duplicates:
+    for outcome in report.ends:
+        handler, destination, is_new = labels[outcome.handler, outcome.destination]
+        sums[WorkerCounter.ATTEMPTS, handler, destination, f"{outcome.outcome} {outcome.category}"] += outcome.attempts
+        if is_new or outcome.duplicates:
             # This counter marks the slot as used, so it is written even when it is 0.
-            sums[WorkerCounter.RECEIVER_DUPLICATES, handler, destination, ""] += end.duplicates
-        sums[WorkerCounter.DURATION, handler, destination, SUM] += end.duration_us
-        if end.category == Category.WORKER_LOST:
-            sums[WorkerCounter.LEASES_EXPIRED, "", "", ""] += end.attempts
-        for name, count in zip(_ATTEMPT_BUCKETS, end.by_duration, strict=False):
+            sums[WorkerCounter.RECEIVER_DUPLICATES, handler, destination, ""] += outcome.duplicates
+        sums[WorkerCounter.DURATION, handler, destination, SUM] += outcome.duration_us
+        if outcome.category == Category.WORKER_LOST:
+            sums[WorkerCounter.LEASES_EXPIRED, "", "", ""] += outcome.attempts
+        for name, count in zip(_ATTEMPT_BUCKETS, outcome.by_duration, strict=False):
             if count:
                 sums[WorkerCounter.DURATION, handler, destination, name] += count
-    handlers = {handler: placed[0] for (handler, _), placed in places.items()}
-    for handler, version, left in report.succeeded:
-        age = policy_of(tx, version).max_age
-        took = sorted([age - left_us if left_us < age else 0 for left_us in left])
-        buckets = in_buckets(took, _COMPLETION_US)
-        for name, count in (*zip(_COMPLETION_BUCKETS, buckets, strict=True), (SUM, sum(took))):
+    handlers = {handler: label[0] for (handler, _), label in labels.items()}
+    for handler, version, remaining_ages in report.succeeded:
+        max_age = policy_of(tx, version).max_age
+        durations_us = sorted(
+            [max_age - remaining_us if remaining_us < max_age else 0 for remaining_us in remaining_ages]
+        )
+        buckets = in_buckets(durations_us, _COMPLETION_US)
+        for name, count in (*zip(_COMPLETION_BUCKETS, buckets, strict=True), (SUM, sum(durations_us))):
             sums[WorkerCounter.COMPLETION, handlers[handler], "", name] += count
     # Sorted to avoid deadlocks between reports.
-    rows = [(*key, count) for key, count in sorted(sums.items()) if count or key[0] == _MARK]
+    rows = [(*key, count) for key, count in sorted(sums.items()) if count or key[0] == _MARKER_COUNTER]
     tx.post(sql("work_counter_add"), (json.dumps(rows), worker % SHARDS, now))
 
 
-def _places(tx: Tx, pairs: Iterable[tuple[str, str]]) -> Mapping[tuple[str, str], tuple[str, str, bool]]:
+def _assign_labels(tx: Tx, pairs: Iterable[tuple[str, str]]) -> Mapping[tuple[str, str], tuple[str, str, bool]]:
     """Map each (handler, destination) pair to the labels under which it is counted, and whether those are new.
 
     Once :data:`PLACES` pairs have counters, further pairs are counted together under :data:`OTHER`.
     """
-    known = {(handler, destination) for handler, destination in tx.rows(sql("work_counter_places"))}
-    taken = {place for place in known if place[1] != OTHER}
-    handlers = {handler for handler, _ in known}
-    found = {}
+    known_labels = {(handler, destination) for handler, destination in tx.rows(sql("work_counter_places"))}
+    used_labels = {label for label in known_labels if label[1] != OTHER}
+    handlers = {handler for handler, _ in known_labels}
+    labels_by_pair = {}
     for pair in sorted(pairs):
-        place = pair
-        if pair not in known and len(taken) >= PLACES:
-            place = (pair[0] if pair[0] in handlers else OTHER, OTHER)
-        found[pair] = (*place, place not in known)
-        known.add(place)
-        taken.add(place)
-        handlers.add(place[0])
-    return found
+        label = pair
+        if pair not in known_labels and len(used_labels) >= PLACES:
+            label = (pair[0] if pair[0] in handlers else OTHER, OTHER)
+        labels_by_pair[pair] = (*label, label not in known_labels)
+        known_labels.add(label)
+        used_labels.add(label)
+        handlers.add(label[0])
+    return labels_by_pair
 
 
 def tidy(tx: Tx, now: int) -> None:
     """Delete the counters of (handler, destination) pairs that have been idle for :data:`KEPT_US`."""
-    for idle in tx.rows(sql("work_counter_idle"), (now - KEPT_US,)):
-        tx.run(sql("work_counter_drop"), idle)
+    for idle_pair in tx.rows(sql("work_counter_idle"), (now - KEPT_US,)):
+        tx.run(sql("work_counter_drop"), idle_pair)
 
 
 def totals(tx: Tx) -> list[CounterRow]:

@@ -18,7 +18,7 @@ from redrive.ledger.tx import Tx
 
 REMOVED: Final = "~removed"
 """Appended to a removed destination's name, which frees the name. Users cannot choose a name with a tilde."""
-_NEWEST: Final = 5_000
+_RECENT_SCAN_LIMIT: Final = 5_000
 """Number of recent deliveries searched for a duplicate reported by the destination's current URL."""
 
 
@@ -64,7 +64,7 @@ def insert(tx: Tx, row: DestinationRow, filters: Sequence[str], policy: Policy) 
     if not tx.run(sql("destination_insert"), row[:11]):
         return False
     store_policy(tx, row.destination_id, policy)
-    tx.many(sql("subscription_insert"), [(row.destination_id, text) for text in filters])
+    tx.many(sql("subscription_insert"), [(row.destination_id, event_filter) for event_filter in filters])
     touch(tx)
     return True
 
@@ -77,7 +77,7 @@ def update(tx: Tx, row: DestinationRow, filters: Sequence[str], policy: Policy) 
     )
     store_policy(tx, row.destination_id, policy)
     tx.run(sql("subscription_clear"), (row.destination_id,))
-    tx.many(sql("subscription_insert"), [(row.destination_id, text) for text in filters])
+    tx.many(sql("subscription_insert"), [(row.destination_id, event_filter) for event_filter in filters])
     touch(tx)
 
 
@@ -147,25 +147,28 @@ def hold_waiting(
     Returns the number changed and the last seq. A number below ``limit`` means that none remain.
     """
     steady(tx, sort=False)
-    off, on = int(HoldReason.NONE), int(HoldReason.DESTINATION_DISABLED)
-    changed = tx.rows(sql("hold_destination"), (destination_id, limit, on if hold else off, off if hold else on, after))
-    count, last = len(changed), max((row[0] for row in changed), default=after)
+    no_hold, disabled_hold = int(HoldReason.NONE), int(HoldReason.DESTINATION_DISABLED)
+    changed = tx.rows(
+        sql("hold_destination"),
+        (destination_id, limit, disabled_hold if hold else no_hold, no_hold if hold else disabled_hold, after),
+    )
+    count, last_seq = len(changed), max((row[0] for row in changed), default=after)
     probe_seq = _probe_seq(tx, destination_id) if hold else None
     if any(row[0] == probe_seq for row in changed):
-        tx.run(sql("hold_one"), (probe_seq, off))  # the trial delivery must still be sent
+        tx.run(sql("hold_one"), (probe_seq, no_hold))  # the trial delivery must still be sent
         changed = [row for row in changed if row[0] != probe_seq]
     kind = "held" if hold else "released"
     tx.many(
         sql("transition_insert"),
         [(seq, now, kind, generation, fence, None, actor, reason) for seq, generation, fence in changed],
     )
-    return count, last
+    return count, last_seq
 
 
 def _probe_seq(tx: Tx, destination_id: str) -> int | None:
     """Return the seq of a disabled destination's trial delivery, if any."""
-    found = find(tx, destination_id)
-    return None if found is None else found.probe_seq
+    destination = find(tx, destination_id)
+    return None if destination is None else destination.probe_seq
 
 
 def has_waiting(tx: Tx, destination_id: str) -> bool:
@@ -194,9 +197,10 @@ def recognised(tx: Tx, destination_id: str, since: int) -> int:
     returns 0 if the URL changed earlier and no recent delivery has been reported as a duplicate since then.
     """
     changes = tx.rows(sql("destination_changes"), (destination_id,))
-    moved_at = max((at for at, after in changes if "url" in json.loads(after or "{}")), default=None)
-    if moved_at is not None and (
-        moved_at > since or not tx.rows(sql("receiver_duplicate_since"), (destination_id, moved_at, _NEWEST))[0][0]
+    url_changed_at = max((at for at, after in changes if "url" in json.loads(after or "{}")), default=None)
+    if url_changed_at is not None and (
+        url_changed_at > since
+        or not tx.rows(sql("receiver_duplicate_since"), (destination_id, url_changed_at, _RECENT_SCAN_LIMIT))[0][0]
     ):
         return 0
     return receiver_duplicates(tx, destination_id)

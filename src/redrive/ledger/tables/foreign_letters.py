@@ -80,18 +80,18 @@ def save_topology(tx: Tx, source: str, facts: Topology) -> None:
 def find(tx: Tx, seqs: Collection[int]) -> dict[int, ImportedDeadLetter]:
     """Return the imported letters among these deliveries, by seq. Origins follow the current topology."""
     rows = [_Row._make(row) for row in tx.rows(sql("foreign_find"), (int_array(tx, seqs),))] if seqs else []
-    letters = {row.seq: ImportedDeadLetter(row.origin, row.expires_at, row.replays) for row in rows}
+    dead_letters = {row.seq: ImportedDeadLetter(row.origin, row.expires_at, row.replays) for row in rows}
     # A BullMQ job never leaves its queue.
     if messages := [row for row in rows if row.size and row.reason != Category.JOB_FAILED]:
-        known = queues(tx)
-        topologies = {name: topology(tx, known[name].source) for name in {row.queue for row in messages}}
-        for row, payload in _payloads(tx, messages):
-            origin = _locate(row, payload, topologies[row.queue])
-            letters[row.seq] = ImportedDeadLetter(origin.queue, row.expires_at, row.replays, origin.routing_key)
-    return letters
+        known_queues = queues(tx)
+        topologies = {name: topology(tx, known_queues[name].source) for name in {row.queue for row in messages}}
+        for row, payload in _read_payloads(tx, messages):
+            origin = _locate_origin(row, payload, topologies[row.queue])
+            dead_letters[row.seq] = ImportedDeadLetter(origin.queue, row.expires_at, row.replays, origin.routing_key)
+    return dead_letters
 
 
-def _locate(row: _Row, payload: bytes, facts: Topology) -> Origin:
+def _locate_origin(row: _Row, payload: bytes, queue_topology: Topology) -> Origin:
     try:
         message = decode(payload)
     except (ValueError, TypeError, KeyError):  # a damaged payload must not keep other letters from being replayed
@@ -99,10 +99,10 @@ def _locate(row: _Row, payload: bytes, facts: Topology) -> Origin:
     is_sqs = "routing_key" not in (message.origin or {})
     if is_sqs and row.reason != Category.UNSPECIFIED:  # SQS itself moved the message, and named its source
         return Origin(row.origin, "")
-    return locate(message, facts)
+    return locate(message, queue_topology)
 
 
-def _payloads(tx: Tx, rows: Sequence[_Row]) -> Iterator[tuple[_Row, bytes]]:
+def _read_payloads(tx: Tx, rows: Sequence[_Row]) -> Iterator[tuple[_Row, bytes]]:
     """Yield each row with its payload, holding a bounded number of bytes at a time."""
     batch: dict[int, _Row] = {}
     size = 0
@@ -117,5 +117,12 @@ def _payloads(tx: Tx, rows: Sequence[_Row]) -> Iterator[tuple[_Row, bytes]]:
 
 def origin_of(known: Mapping[str, ImportedQueue], name: str, origin: str) -> ImportedQueue | None:
     """Find ``origin`` among the queues that share a dead-letter queue with the queue ``name``."""
-    own = known[name]
-    return next((one for one in (own, *known.values()) if (one.source, one.origin) == (own.source, origin)), None)
+    named_queue = known[name]
+    return next(
+        (
+            queue
+            for queue in (named_queue, *known.values())
+            if (queue.source, queue.origin) == (named_queue.source, origin)
+        ),
+        None,
+    )

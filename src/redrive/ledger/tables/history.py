@@ -159,20 +159,24 @@ class DeliveryHistory:
 
         With ``fence``, include only extensions made before that lease, or under its fencing token up to time ``at``.
         """
-        given = (
-            max(t.amount or 0, 0)
-            for t in self.transitions
-            if t.kind == "age_extended"
-            and t.generation == grant.generation
-            and (fence is None or t.fence < fence or (t.fence == fence and t.at <= at))
+        extensions_us = (
+            max(transition.amount or 0, 0)
+            for transition in self.transitions
+            if transition.kind == "age_extended"
+            and transition.generation == grant.generation
+            and (fence is None or transition.fence < fence or (transition.fence == fence and transition.at <= at))
         )
-        return grant.deadline_at + sum(given)
+        return grant.deadline_at + sum(extensions_us)
 
     def rescheduled(self, generation: int, before_fence: int) -> tuple[int, int] | None:
         """Return (fence, due time) of a generation's latest ``rescheduled`` entry before a lease, if there is one."""
-        for t in reversed(self.transitions):
-            if t.kind == "rescheduled" and t.generation == generation and t.fence < before_fence:
-                return t.fence, t.amount or 0
+        for transition in reversed(self.transitions):
+            if (
+                transition.kind == "rescheduled"
+                and transition.generation == generation
+                and transition.fence < before_fence
+            ):
+                return transition.fence, transition.amount or 0
         return None
 
 
@@ -185,8 +189,10 @@ class ClockHistory:
 
     def backwards(self, earlier: int, later: int) -> bool:
         """Return whether ``later`` precedes ``earlier`` and no clock repair explains it."""
-        return later < earlier and not any(to <= later and earlier <= was for was, to in self.repairs)
+        return later < earlier and not any(
+            new_time <= later and earlier <= old_time for old_time, new_time in self.repairs
+        )
 
     def future(self, at: int) -> bool:
         """Return whether ``at`` is in the future and no clock repair explains it."""
-        return at > self.now and not any(to <= at <= was for was, to in self.repairs)
+        return at > self.now and not any(new_time <= at <= old_time for old_time, new_time in self.repairs)

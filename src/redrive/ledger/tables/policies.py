@@ -9,22 +9,22 @@ from redrive.errors import LedgerCorrupt
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
-_known: Final[dict[int, Policy]] = {}
+_policy_cache: Final[dict[int, Policy]] = {}
 
 
 def known(version: int) -> Policy | None:
     """Return the cached policy with this version, or None."""
-    return _known.get(version)
+    return _policy_cache.get(version)
 
 
 def policy_of(tx: Tx, version: int) -> Policy:
     """Return the policy with this version. Raises :class:`LedgerCorrupt` if it is missing from the ledger."""
-    policy = _known.get(version)
+    policy = _policy_cache.get(version)
     if policy is None:
         rows = tx.rows(sql("policy_find"), (version,))
         if not rows:
             raise LedgerCorrupt(f"policy {version} is missing from the ledger")
         policy = Policy.from_spec(rows[0][0])
         if policy.version == version:  # never cache a modified row, which would affect other ledgers
-            _known[version] = policy
+            _policy_cache[version] = policy
     return policy

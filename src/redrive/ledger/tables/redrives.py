@@ -71,10 +71,12 @@ class RedriveView(Record):
     @classmethod
     def from_row(cls, row: Row) -> Self:
         """Build the record from a row of the ``redrive_list`` statement."""
-        (number, text_id, state, created_at, expires_at, author, reason, selection, shown, digest, *rest) = row
-        (selected, attempts, canary, halt_percent, rate, _, second_person, approver, *rest) = rest
-        (approved_at, approved_why, started_at, pace, _, full_ns, reached, *rest) = rest
-        released, skipped, delivered, failed, decided_at, decided_by, decided_why, ended_at, *resumed_from = rest
+        (number, text_id, state, created_at, expires_at, author, reason, selection, preview_json, digest, *columns) = (
+            row
+        )
+        (selected, attempts, canary, halt_percent, rate, _, needs_approval, approver, *columns) = columns
+        (approved_at, approved_why, started_at, pace, _, full_ns, reached, *columns) = columns
+        released, skipped, delivered, failed, decided_at, decided_by, decided_why, ended_at, *resumed_from = columns
         return cls(
             number=number,
             id=text_id,
@@ -84,14 +86,14 @@ class RedriveView(Record):
             author=author,
             reason=reason,
             selection=json.loads(selection),
-            shown=json.loads(shown),
+            shown=json.loads(preview_json),
             digest=digest,
             selected=selected,
             attempts=attempts,
             canary=canary,
             halt_percent=halt_percent,
             rate=Rate.parse(rate),
-            needs_approval=bool(second_person),
+            needs_approval=bool(needs_approval),
             approver=approver,
             approved_at=approved_at,
             approved_why=approved_why,
@@ -143,12 +145,12 @@ class RedriveView(Record):
 
     def as_dict(self) -> dict[str, Any]:
         """Return the replay as a JSON-serializable dictionary, without internal bookkeeping fields."""
-        shown = Record.as_dict(self)
+        fields = Record.as_dict(self)
         for name in ("number", "full_ns", "reached", "resumed_from"):
-            del shown[name]
+            del fields[name]
         progress = self.progress
         return {
-            **shown,
+            **fields,
             "state": self.state.value,
             "rate": str(self.rate),
             "pace": str(self.pace),
@@ -167,12 +169,12 @@ def listed(tx: Tx, redrive_id: str | None = None, before: int | None = None, lim
 
 def found(tx: Tx, redrive_id: str) -> RedriveView:
     """Return a replay by ID. Raises :class:`NotFound` if it does not exist."""
-    return _one(listed(tx, _check_id(redrive_id)), redrive_id)
+    return _first_or_raise(listed(tx, _check_id(redrive_id)), redrive_id)
 
 
 def locked(tx: Tx, redrive_id: str) -> RedriveView:
     """Return a replay and lock it until the transaction ends. Raises :class:`NotFound` if it does not exist."""
-    return _one(
+    return _first_or_raise(
         [RedriveView.from_row(row) for row in tx.rows(sql("redrive_lock"), (_check_id(redrive_id),))], redrive_id
     )
 
@@ -187,7 +189,7 @@ def missing(redrive_id: str) -> NotFound:
     return NotFound(f"replay {redrive_id} not found", param="id", hint="to see all replays, run: redrive plan list")
 
 
-def _one(views: list[RedriveView], redrive_id: str) -> RedriveView:
+def _first_or_raise(views: list[RedriveView], redrive_id: str) -> RedriveView:
     if not views:
         raise missing(redrive_id)
     return views[0]
@@ -281,25 +283,29 @@ def settle(tx: Tx, now: int, redrive: RedriveView, limit: int) -> ProgressUpdate
     """Record the results of up to ``limit`` in-flight items that have finished."""
     if not redrive.progress.under_way:
         return ProgressUpdate(redrive.progress, redrive.resumed_from, redrive.reached, 0)
-    ended = tx.rows(sql("resend_ended" if redrive.is_resend else "redrive_ended"), (redrive.number, limit))
-    ends = [(letter, out_at, _end(*how)) for letter, out_at, *how in ended]
-    if len(ends) < limit:
-        taken = tx.rows(sql("redrive_taken"), (redrive.number, limit - len(ends)))
-        ends += [(letter, out_at, ("skipped", "purged")) for letter, out_at in taken]  # the result was purged too
-    if len(ends) < limit:
-        watched = tx.rows(sql("foreign_settled"), (redrive.number, limit - len(ends)))
-        ends += [
-            (letter, out_at, ("failed", reason) if reason else ("delivered", NOT_SEEN_AGAIN))
-            for letter, out_at, reason in watched
+    finished_rows = tx.rows(sql("resend_ended" if redrive.is_resend else "redrive_ended"), (redrive.number, limit))
+    results = [
+        (dead_letter, released_at, _item_result(*columns)) for dead_letter, released_at, *columns in finished_rows
+    ]
+    if len(results) < limit:
+        purged_rows = tx.rows(sql("redrive_taken"), (redrive.number, limit - len(results)))
+        results += [
+            (dead_letter, released_at, ("skipped", "purged")) for dead_letter, released_at in purged_rows
+        ]  # the result was purged too
+    if len(results) < limit:
+        imported_rows = tx.rows(sql("foreign_settled"), (redrive.number, limit - len(results)))
+        results += [
+            (dead_letter, released_at, ("failed", reason) if reason else ("delivered", NOT_SEEN_AGAIN))
+            for dead_letter, released_at, reason in imported_rows
         ]
-    found: dict[tuple[str, str | None], list[int]] = {}
-    counts, earlier = Counter[str](), Counter[str]()
-    for letter, out_at, end in ends:
-        found.setdefault(end, []).append(letter)
-        counts[end[0]] += 1
-        earlier[end[0]] += out_at < (redrive.decided_at or 0)
-    for (state, why), letters in found.items():
-        tx.run(sql("redrive_items_set"), (redrive.number, int_array(tx, letters), state, why, now))
+    dead_letters_by_result: dict[tuple[str, str | None], list[int]] = {}
+    counts, earlier_counts = Counter[str](), Counter[str]()
+    for dead_letter, released_at, result in results:
+        dead_letters_by_result.setdefault(result, []).append(dead_letter)
+        counts[result[0]] += 1
+        earlier_counts[result[0]] += released_at < (redrive.decided_at or 0)
+    for (state, detail), dead_letters in dead_letters_by_result.items():
+        tx.run(sql("redrive_items_set"), (redrive.number, int_array(tx, dead_letters), state, detail, now))
     progress, (released, delivered, failed) = redrive.progress, redrive.resumed_from
     return ProgressUpdate(
         progress._replace(
@@ -309,16 +315,16 @@ def settle(tx: Tx, now: int, redrive: RedriveView, limit: int) -> ProgressUpdate
             failed=progress.failed + counts["failed"],
         ),
         (
-            released - earlier["skipped"] - earlier["to_go"],
-            delivered + earlier["delivered"],
-            failed + earlier["failed"],
+            released - earlier_counts["skipped"] - earlier_counts["to_go"],
+            delivered + earlier_counts["delivered"],
+            failed + earlier_counts["failed"],
         ),
-        min([redrive.reached, *(n - 1 for n in found.get(("to_go", None), ()))]),
-        len(ends),
+        min([redrive.reached, *(dead_letter - 1 for dead_letter in dead_letters_by_result.get(("to_go", None), ()))]),
+        len(results),
     )
 
 
-def _end(disposition: int, category: str | None, given_back: str | None) -> tuple[str, str | None]:
+def _item_result(disposition: int, category: str | None, withdrawal_category: str | None) -> tuple[str, str | None]:
     """Return a replayed delivery's result (delivered, failed, skipped or still to be sent) and the reason for it."""
     if category is not None:
         return "failed", category
@@ -326,4 +332,4 @@ def _end(disposition: int, category: str | None, given_back: str | None) -> tupl
         return "delivered", None
     if disposition != Disposition.DEAD:
         return "skipped", Disposition(disposition).label  # cancelled
-    return ("to_go", None) if given_back is None else ("skipped", "expired")
+    return ("to_go", None) if withdrawal_category is None else ("skipped", "expired")

@@ -21,7 +21,7 @@ RESEND: Final = "resend"
 """Kind of a new delivery's first history entry. Its category is the replay's ID."""
 COPY_OF: Final = "copy_of"
 """Kind of the history entry whose category is the original delivery's ID."""
-_PAGE: Final = 10_000
+_PAGE_SIZE: Final = 10_000
 
 
 class ResendItem(NamedTuple):
@@ -43,8 +43,10 @@ class StoredEvent(NamedTuple):
 
 def planned(tx: Tx, redrive: RedriveView) -> Iterator[tuple[ResendItem, str]]:
     """Yield a resend's items with their states, oldest first."""
-    for after in range(0, redrive.selected, _PAGE):
-        for event, destination, original, _, state, *_ in tx.rows(sql("resend_items"), (redrive.number, after, _PAGE)):
+    for after in range(0, redrive.selected, _PAGE_SIZE):
+        for event, destination, original, _, state, *_ in tx.rows(
+            sql("resend_items"), (redrive.number, after, _PAGE_SIZE)
+        ):
             yield ResendItem(event, destination, original), state
 
 

@@ -55,8 +55,8 @@ class RetentionRules(Record):
     )
 
     def __post_init__(self) -> None:
-        for name, kept in self.items():
-            if kept is not None and kept < SHORTEST:
+        for name, period_us in self.items():
+            if period_us is not None and period_us < SHORTEST:
                 raise ConfigError(f"retention: {name} must be at least {duration_text(SHORTEST)}", param="retention")
         longest = self.longest
         if self.identity is not None and self.identity < longest:
@@ -90,32 +90,32 @@ class RetentionRules(Record):
                 "retention must be a table, for example [retention] with delivered = '90d'", param="retention"
             )
         with errors_at("retention", param="retention", kind=ConfigError):
-            given = read_table(raw, rules, listing="valid rules")
-        given.setdefault("identity", max(IDENTITY, *(kept or 0 for kept in given.values()), 0))
-        return cls(**given)
+            periods = read_table(raw, rules, listing="valid rules")
+        periods.setdefault("identity", max(IDENTITY, *(period_us or 0 for period_us in periods.values()), 0))
+        return cls(**periods)
 
     def items(self) -> Iterator[tuple[str, int | None]]:
         """Return each rule as a (name, microseconds) pair."""
-        return ((each.name, getattr(self, each.name)) for each in fields(self))
+        return ((field.name, getattr(self, field.name)) for field in fields(self))
 
     def of(self, disposition: Disposition) -> int | None:
         """Return the retention period in microseconds for a final state, or None for forever."""
-        kept: int | None = getattr(self, disposition.label)
-        return kept
+        period_us: int | None = getattr(self, disposition.label)
+        return period_us
 
     @property
     def longest(self) -> int:
         """The longest finite delivery retention period in microseconds, or 0 if there is none."""
-        return max(self._kept, default=0)
+        return max(self._finite_periods, default=0)
 
     @property
     def shortest(self) -> int | None:
         """The shortest delivery retention period in microseconds, or None if all deliveries are kept forever."""
-        return min(self._kept, default=None)
+        return min(self._finite_periods, default=None)
 
     @property
-    def _kept(self) -> list[int]:
-        return [kept for kept in map(self.of, ENDED) if kept is not None]
+    def _finite_periods(self) -> list[int]:
+        return [period_us for period_us in map(self.of, ENDED) if period_us is not None]
 
     @property
     def window(self) -> str:
@@ -124,12 +124,18 @@ class RetentionRules(Record):
             return "idempotency keys never expire"
         if self.identity is None:
             return "idempotency keys never expire, even after their deliveries are deleted"
-        each = [(duration_text(kept + self.identity), d.label) for d in ENDED if (kept := self.of(d)) is not None]
-        told = ", ".join(f"{text} after it ended as {label}" for text, label in each)
-        return f"a delivery's idempotency key expires {told}"
+        expiries = [
+            (duration_text(period_us + self.identity), state.label)
+            for state in ENDED
+            if (period_us := self.of(state)) is not None
+        ]
+        description = ", ".join(f"{text} after it ended as {label}" for text, label in expiries)
+        return f"a delivery's idempotency key expires {description}"
 
     def __str__(self) -> str:
-        return ", ".join(f"{name}={FOREVER if kept is None else duration_text(kept)}" for name, kept in self.items())
+        return ", ".join(
+            f"{name}={FOREVER if period_us is None else duration_text(period_us)}" for name, period_us in self.items()
+        )
 
 
 @dataclass(frozen=True, slots=True)

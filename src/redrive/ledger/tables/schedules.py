@@ -61,33 +61,33 @@ def every(tx: Tx, now: int, name: str | None = None) -> list[ScheduleState]:
 
 def next_at(tx: Tx, now: int, names: Container[str] | None = None) -> int | None:
     """Return when a worker is next needed for the named schedules (default: all), for starting workers on demand."""
-    coming = list[int]()
-    for one in every(tx, now):
-        if one.busy or not (names is None or one.name in names):
+    wake_times = list[int]()
+    for schedule in every(tx, now):
+        if schedule.busy or not (names is None or schedule.name in names):
             continue
-        if one.requested:
-            coming.append(now)
-        elif one.paused_at is None and (needed_at := _needed_at(tx, now, one)) is not None:
-            coming.append(needed_at)
-    return min(coming, default=None)
+        if schedule.requested:
+            wake_times.append(now)
+        elif schedule.paused_at is None and (needed_at := _needed_at(tx, now, schedule)) is not None:
+            wake_times.append(needed_at)
+    return min(wake_times, default=None)
 
 
-def _needed_at(tx: Tx, now: int, one: ScheduleState) -> int | None:
+def _needed_at(tx: Tx, now: int, schedule: ScheduleState) -> int | None:
     """Return when a worker is needed for a schedule's next due time, or None if the schedule was removed.
 
     A missed due time counts until a worker has run since, and for at least an hour. That worker may belong to another
     application, so each later due time also counts for an hour.
     """
-    if one.next_at > now - HOUR:
-        return one.next_at
-    if left_out_until(tx, one) is not None:
+    if schedule.next_at > now - HOUR:
+        return schedule.next_at
+    if left_out_until(tx, schedule) is not None:
         return None
     worked_at = tx.rows(sql("schedule_worked"))[0][0] or 0
     try:
-        coming = read_timing(one.timing).after(min(worked_at, now - HOUR))
+        due_times = read_timing(schedule.timing).after(min(worked_at, now - HOUR))
     except InvalidInput:  # another release's syntax, or a time zone that this host lacks
         return None
-    return max(one.next_at, next(coming))
+    return max(schedule.next_at, next(due_times))
 
 
 def lock(tx: Tx, now: int, name: str) -> ScheduleState | None:
@@ -104,17 +104,21 @@ def left_out_until(tx: Tx, standing: ScheduleState, worker: int = 0) -> int | No
     worker belongs to the same application if it has the schedule's handler or shares one with that last worker.
     Built-in handlers are ignored, so the result is always None for an application that has no others.
     """
-    had = {name for (routes,) in tx.rows(sql("schedule_worker"), (standing.worker,)) for name in _handlers(routes)}
-    known = (had | {standing.handler}) - {WEBHOOK, SWEEP, CLEANUP}
-    params = (standing.worker, worker, LIVE_US, _declaration(standing.name))
-    found = [
-        (count, life, until)
-        for routes, count, life, until in tx.rows(sql("schedule_left_out"), params)
-        if known & _handlers(routes)
+    previous_handlers = {
+        name for (routes,) in tx.rows(sql("schedule_worker"), (standing.worker,)) for name in _parse_handlers(routes)
+    }
+    app_handlers = (previous_handlers | {standing.handler}) - {WEBHOOK, SWEEP, CLEANUP}
+    params = (standing.worker, worker, LIVE_US, _declaration_key(standing.name))
+    runs_without = [
+        (count, lifetime_us, until)
+        for routes, count, lifetime_us, until in tx.rows(sql("schedule_left_out"), params)
+        if app_handlers & _parse_handlers(routes)
     ]
     # One short-lived worker is no proof: it may have exited or failed before registering its schedules.
-    proved = sum(count for count, _, _ in found) > 1 or any(life >= LIVE_US for _, life, _ in found)
-    return max(until for _, _, until in found) if proved else None
+    is_proven = sum(count for count, _, _ in runs_without) > 1 or any(
+        lifetime_us >= LIVE_US for _, lifetime_us, _ in runs_without
+    )
+    return max(until for _, _, until in runs_without) if is_proven else None
 
 
 def declare(tx: Tx, now: int, names: Iterable[str]) -> None:
@@ -123,14 +127,14 @@ def declare(tx: Tx, now: int, names: Iterable[str]) -> None:
     :func:`left_out_until` then ignores the workers that have started so far.
     """
     for name in sorted(names):
-        tx.run(sql("maintenance_turn"), (_declaration(name), now, now))
+        tx.run(sql("maintenance_turn"), (_declaration_key(name), now, now))
 
 
-def _declaration(name: str) -> str:
+def _declaration_key(name: str) -> str:
     return f"declaring schedule {name}"
 
 
-def _handlers(routes: str) -> set[str]:
+def _parse_handlers(routes: str) -> set[str]:
     return {handler for handler, _ in json.loads(routes)}
 
 
@@ -151,14 +155,14 @@ def set_back(tx: Tx, now: int) -> None:
     Occurrences that already ran keep their rows and do not run twice. The next run does not wait for the previous one,
     whose retry may be scheduled as far ahead as the clock was.
     """
-    for one in every(tx, now):
-        if one.decided_at > now:
-            tx.run(sql("occurrence_undecide"), (one.name, now))
+    for schedule in every(tx, now):
+        if schedule.decided_at > now:
+            tx.run(sql("occurrence_undecide"), (schedule.name, now))
             try:
-                coming = next(read_timing(one.timing).after(now))
+                next_due_at = next(read_timing(schedule.timing).after(now))
             except InvalidInput:  # this host cannot parse the timing, so leave it to a worker
-                coming = now
-            move(tx, one._replace(decided_at=now, next_at=coming, run_seq=None))
+                next_due_at = now
+            move(tx, schedule._replace(decided_at=now, next_at=next_due_at, run_seq=None))
 
 
 def taken(tx: Tx, name: str, due: Sequence[int]) -> set[int]:

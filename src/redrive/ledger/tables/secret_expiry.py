@@ -12,8 +12,8 @@ def expired_at(destination: DestinationRow, now: int) -> int | None:
     """Return when a destination's last signing secret expired, or None if it has a current secret or no secrets."""
     secrets = json.loads(destination.settings).get("secrets", ())
     expiries: list[int | None] = [secret["until"] for secret in secrets]
-    past = [until for until in expiries if until is not None and until <= now]
-    return max(past) if past and len(past) == len(expiries) else None
+    past_expiries = [until for until in expiries if until is not None and until <= now]
+    return max(past_expiries) if past_expiries and len(past_expiries) == len(expiries) else None
 
 
 def rotation_hint(tenant: str, name: str) -> str:

@@ -26,9 +26,9 @@ def register(
     from redrive import __version__
 
     row = (name, socket.gethostname(), os.getpid(), __version__, json.dumps(sorted(routes)), now, slots, app_version)
-    number: int = tx.rows(sql("worker_insert"), row)[0][0]
-    idempotent_handlers.declare(tx, number, grants)
-    return WorkerId.of(number, name)
+    worker_number: int = tx.rows(sql("worker_insert"), row)[0][0]
+    idempotent_handlers.declare(tx, worker_number, grants)
+    return WorkerId.of(worker_number, name)
 
 
 def name_of(worker: int) -> str | None:

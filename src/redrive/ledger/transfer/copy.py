@@ -51,7 +51,7 @@ def copy_ledger(
     actor: str,
     reason: str | None = None,
     ledger_only: bool = False,
-    progress: Callable[[int, int], None] = lambda done, total: None,
+    progress: Callable[[int, int], None] = lambda copied, total: None,
     clock: Callable[[], int] | None = None,
 ) -> CopyResult:
     """Copy the SQLite ledger at ``url`` to the PostgreSQL URL ``to``, and make the source read-only.
@@ -69,32 +69,32 @@ def copy_ledger(
     address, now = PostgresUrl.parse(to), (clock or wall_us)()
     with sqlite.locked(url, environment) as source, translated(address.where), closing(connect(address)) as conn:
         target = PsycopgTx(conn, address.schema)
-        own, others = sqlite.table_names(source)
-        exists = migrate.version_of(conn, address) > 0
-        earlier = sqlite.retirement(source)
-        if earlier is None:
+        ledger_tables, other_tables = sqlite.table_names(source)
+        schema_exists = migrate.version_of(conn, address) > 0
+        previous_copy = sqlite.retirement(source)
+        if previous_copy is None:
             sqlite.check_stopped(source, now)
-            if others and not ledger_only:
+            if other_tables and not ledger_only:
                 raise Conflict(
-                    f"the file has tables that are not part of the ledger and would not be copied: {', '.join(others)}",
+                    f"the file has tables that are not part of the ledger and would not be copied: {', '.join(other_tables)}",
                     hint="pass --ledger-only to leave them in SQLite, and set database in any cleanup policy that "
                     "sweeps them",
                 )
             sqlite.retire(source, now, address.where, actor, reason)
-        elif exists and target.rows(statement("has_entry"), (earlier.entry, earlier.digest)):
-            return CopyResult(address.where, {}, tuple(others))
-        elif not exists or earlier.target != address.where:  # an interrupted copy always leaves its schema
+        elif schema_exists and target.rows(statement("has_entry"), (previous_copy.entry, previous_copy.digest)):
+            return CopyResult(address.where, {}, tuple(other_tables))
+        elif not schema_exists or previous_copy.target != address.where:  # an interrupted copy always leaves its schema
             raise Conflict(
-                f"this ledger was already copied to {earlier.target}",
+                f"this ledger was already copied to {previous_copy.target}",
                 param="to",
                 hint="a second copy would run the same work twice; "
                 "to abandon the first, run: redrive ledger reopen --reason TEXT",
             )
-        if not exists:
+        if not schema_exists:
             migrate.apply(conn, address, environment)
         migrate.check(conn, address)
         migrate.check_environment(conn, address, environment)
-        counts = tables.count_rows(source, own)
+        counts = tables.count_rows(source, ledger_tables)
 
         target.run("BEGIN ISOLATION LEVEL READ COMMITTED")
         target.run(sql("transaction_settings"), ("" if clock is None else str(clock()),))
@@ -103,15 +103,15 @@ def copy_ledger(
         tables.load(source, target, counts, progress)
         source.run("COMMIT")
         target.run("COMMIT")
-    return CopyResult(address.where, counts, tuple(others))
+    return CopyResult(address.where, counts, tuple(other_tables))
 
 
 def _wait_for_server_clock(source: RawTx, target: PsycopgTx) -> None:
     """Wait out a small clock skew, because ledger time must not move backwards."""
-    ahead = ledger_now(source, 0) - ledger_now(target, 0)
-    if ahead > ALARM_US:
+    skew_us = ledger_now(source, 0) - ledger_now(target, 0)
+    if skew_us > ALARM_US:
         raise Conflict(
-            f"the SQLite ledger's time is {span(ahead)} ahead of the PostgreSQL server's clock",
+            f"the SQLite ledger's time is {span(skew_us)} ahead of the PostgreSQL server's clock",
             hint="nothing was copied; synchronize the clocks of both hosts, then run: redrive verify --repair-clock",
         )
-    time.sleep(max(ahead, 0) / SECOND)
+    time.sleep(max(skew_us, 0) / SECOND)

@@ -57,8 +57,8 @@ def check_stopped(tx: RawTx, now: int) -> None:
 def table_names(tx: RawTx) -> tuple[list[str], list[str]]:
     """Return the names of the ledger's tables, and those of all other tables in the file."""
     tables = {name for kind, name in tx.rows(sql("schema_names")) if kind == "table"}
-    known = migrate.names(migrate.migrations()[-1].version)
-    return sorted(tables & known), sorted(tables - known)
+    ledger_tables = migrate.names(migrate.migrations()[-1].version)
+    return sorted(tables & ledger_tables), sorted(tables - ledger_tables)
 
 
 def retirement(tx: RawTx) -> Retirement | None:

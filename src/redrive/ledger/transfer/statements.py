@@ -8,13 +8,13 @@ from typing import Final
 
 from redrive.ledger.statements import bare, read
 
-_FOLDER: Final = files("redrive.ledger.transfer") / "sql"
-_TEXTS: Final = read(_FOLDER, "sqlite") | read(_FOLDER, "postgres")
+_SQL_DIR: Final = files("redrive.ledger.transfer") / "sql"
+_STATEMENTS: Final = read(_SQL_DIR, "sqlite") | read(_SQL_DIR, "postgres")
 
 
 def statement(name: str, table: str = "", columns: Sequence[str] = ()) -> str:
     """Return the SQL of a named statement, preferring a version written for ``table``."""
-    text = bare(_TEXTS.get(f"{name}_{table}", _TEXTS[name]))
+    text = bare(_STATEMENTS.get(f"{name}_{table}", _STATEMENTS[name]))
     return text.replace("{table}", _quoted(table)).replace("{columns}", ", ".join(map(_quoted, columns)))
 
 

@@ -45,14 +45,14 @@ def load(source: RawTx, target: PsycopgTx, counts: Mapping[str, int], progress: 
     for table in counts:
         target.run(statement("lock", table))
     _check_empty(target, counts.keys())
-    done, total = 0, sum(counts.values())
+    copied_rows, total = 0, sum(counts.values())
     for table in counts:
         target.run(statement("disable_triggers", table))
         if table in _SEEDED:
             target.run(statement("clear", table))
-        for written in _copy_table(source, target, table):
-            done += written
-            progress(done, total)
+        for batch_rows in _copy_table(source, target, table):
+            copied_rows += batch_rows
+            progress(copied_rows, total)
         target.run(statement("enable_triggers", table))
         if counts[table]:
             target.run(statement("analyze", table))
@@ -67,18 +67,23 @@ def _columns(source: RawTx, table: str) -> list[str]:
 
 
 def _check_columns(source: RawTx, target: PsycopgTx, tables: Iterable[str]) -> None:
-    provided = {f"{table}.{column}" for table in tables for column in _columns(source, table)} - _DERIVED
+    source_columns = {f"{table}.{column}" for table in tables for column in _columns(source, table)} - _DERIVED
     catalog = target.rows(statement("columns"))
-    needed = {f"{table}.{column}" for table, columns in catalog if table not in _POSTGRES_ONLY for column in columns}
-    for database, extra in (("SQLite", provided - needed), ("PostgreSQL", needed - provided)):
+    target_columns = {
+        f"{table}.{column}" for table, columns in catalog if table not in _POSTGRES_ONLY for column in columns
+    }
+    for database, extra in (
+        ("SQLite", source_columns - target_columns),
+        ("PostgreSQL", target_columns - source_columns),
+    ):
         if extra:
             raise LedgerVersion(f"columns exist only on {database}: {', '.join(sorted(extra))}", hint=_SCHEMA_HINT)
 
 
 def _check_empty(target: PsycopgTx, tables: Set[str]) -> None:
-    if used := [table for table in sorted(tables - _SEEDED) if target.rows(statement("any_row", table))]:
+    if nonempty_tables := [table for table in sorted(tables - _SEEDED) if target.rows(statement("any_row", table))]:
         raise Conflict(
-            f"the target ledger is not empty: it has rows in {', '.join(used)}",
+            f"the target ledger is not empty: it has rows in {', '.join(nonempty_tables)}",
             param="to",
             hint="nothing was copied; choose a new database, or a new schema with ?schema=NAME",
         )
@@ -87,14 +92,14 @@ def _check_empty(target: PsycopgTx, tables: Set[str]) -> None:
 def _copy_table(source: RawTx, target: PsycopgTx, table: str) -> Iterator[int]:
     """Yield the row count of each COPY. With a single COPY, libpq would buffer without limit for a slow server."""
     columns = _columns(source, table)
-    kept = [f"{table}.{column}" not in _DERIVED for column in columns]
-    write = rendered(statement("write", table, list(compress(columns, kept))), target.schema).dollar
+    column_mask = [f"{table}.{column}" not in _DERIVED for column in columns]
+    copy_sql = rendered(statement("write", table, list(compress(columns, column_mask))), target.schema).dollar
     cursor = target.conn.cursor()
     for batch in _batches(source.conn.execute(statement("read", table))):
         try:
-            with cursor.copy(write) as copy:
+            with cursor.copy(copy_sql) as copy:
                 for row in batch:
-                    copy.write_row(tuple(compress(row, kept)))
+                    copy.write_row(tuple(compress(row, column_mask)))
         except (driver().DataError, driver().IntegrityError) as exc:
             problem = str(exc).splitlines()[0]  # later lines quote the row, which may contain a payload
             hint = "nothing was copied, and the SQLite ledger is unchanged; to check it, run: redrive verify"

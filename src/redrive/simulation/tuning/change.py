@@ -14,8 +14,8 @@ from redrive.domain.units import duration_text
 from redrive.ledger.records import Record
 from redrive.webhooks.destinations import Destination
 
-_BUDGET: Final = ("max_attempts", "cap", "max_age")
-_DURATIONS: Final = ("max_age", "base", "cap", "floor", "retry_after_cap")
+_BUDGET_FIELDS: Final = ("max_attempts", "cap", "max_age")
+_DURATION_FIELDS: Final = ("max_age", "base", "cap", "floor", "retry_after_cap")
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,9 +33,9 @@ UNCHANGED: Final = SuggestedChange("none", "The current policy already has this 
 def settings(policy: Policy) -> dict[str, object]:
     """Return a policy's budget and the other settings that differ from the job defaults, with durations as text."""
     return {
-        name: duration_text(value) if name in _DURATIONS else value
+        name: duration_text(value) if name in _DURATION_FIELDS else value
         for name, value in asdict(policy).items()
-        if name in _BUDGET or value != getattr(JOBS, name)
+        if name in _BUDGET_FIELDS or value != getattr(JOBS, name)
     }
 
 
@@ -46,11 +46,11 @@ def assignments(policy: Policy, equals: str = " = ") -> list[str]:
 
 def for_destination(destination: Destination, policy: Policy, connection: Sequence[str]) -> SuggestedChange:
     """Build the command for a webhook destination. ``connection`` has the quoted options that select the ledger."""
-    words = ["redrive", "destination", "change", destination.name, "--tenant", destination.tenant]
-    for name in _BUDGET:
-        words += [f"--{name.replace('_', '-')}", str(settings(policy)[name])]
+    argv = ["redrive", "destination", "change", destination.name, "--tenant", destination.tenant]
+    for name in _BUDGET_FIELDS:
+        argv += [f"--{name.replace('_', '-')}", str(settings(policy)[name])]
     return SuggestedChange(
-        "shell", "To apply this budget to new deliveries, run:", " ".join([shlex.join(words), *connection])
+        "shell", "To apply this budget to new deliveries, run:", " ".join([shlex.join(argv), *connection])
     )
 
 

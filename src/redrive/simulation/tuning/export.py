@@ -20,7 +20,7 @@ from redrive.simulation.tuning.finding import TuningFinding
 MAX_DELIVERIES: Final = 100_000
 """A scenario covers this many of the newest deliveries, so that it runs in seconds."""
 _MAX_ENTRIES: Final = 200
-_MIN_OUTAGE: Final = 10
+_MIN_OUTAGE_FAILURES: Final = 10
 """This many deliveries that fail without a success between them are an outage."""
 _HEADER: Final = """\
 # Written by redrive tune. Results for other policies are counterfactual: they assume the same failures.
@@ -34,20 +34,22 @@ def scenario_text(finding: TuningFinding, breaker: BreakerRules, limits: GateVie
     history, policy = finding.recovery.history, finding.recovery.policy
     arrivals = sorted(history.arrivals)[-MAX_DELIVERIES:]
     start, timelines = arrivals[0], history.timelines.values()
-    recent = (one for timeline in timelines for one in timeline.failures() if one.first_at >= start)
+    recent_failures = (
+        failure for timeline in timelines for failure in timeline.failures() if failure.first_at >= start
+    )
     successes = sorted(at for timeline in timelines for at in timeline.successes if at >= start)
-    outages, background = _outages(recent, successes, start)
+    outages, background = _outage_tables(recent_failures, successes, start)
     latency = min(max(history.totals.executing_us // max(history.totals.attempts, 1), 1), DAY)
     policies = {"current": policy}
     if finding.advice.recommendation is not None:
         policies["recommended"] = finding.advice.recommendation.applied_to(policy)
     tables = [
         _HEADER,
-        *("\n".join([f"[policies.{name}]", *assignments(one), ""]) for name, one in policies.items()),
-        _table(
+        *("\n".join([f"[policies.{name}]", *assignments(named_policy), ""]) for name, named_policy in policies.items()),
+        _format_table(
             "[destination]", latency_us=latency, timeout_us=max(history.totals.longest_attempt_us, latency) + SECOND
         ),
-        _table(
+        _format_table(
             "[breaker]",
             enabled=breaker.enabled and any(history.timelines),
             share=breaker.share,
@@ -59,11 +61,13 @@ def scenario_text(finding: TuningFinding, breaker: BreakerRules, limits: GateVie
     ]
     if limits is not None:
         rate = {"rate": str(limits.rate), "burst": limits.burst} if limits.rate else {}
-        tables.append(_table("[limits]", **rate, concurrency=limits.concurrency))
-    return "\n".join([*tables, *_failures(background, len(arrivals), history.totals), *outages, *_arrivals(arrivals)])
+        tables.append(_format_table("[limits]", **rate, concurrency=limits.concurrency))
+    return "\n".join(
+        [*tables, *_failure_tables(background, len(arrivals), history.totals), *outages, *_arrival_tables(arrivals)]
+    )
 
 
-def _table(heading: str, **values: object) -> str:
+def _format_table(heading: str, **values: object) -> str:
     """Format a TOML table. Keys that end in ``_us`` become durations, and None is omitted."""
     lines = [heading]
     for key, value in values.items():
@@ -74,20 +78,20 @@ def _table(heading: str, **values: object) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _arrivals(times: Sequence[int]) -> Iterator[str]:
+def _arrival_tables(times: Sequence[int]) -> Iterator[str]:
     width = ((times[-1] - times[0]) // (_MAX_ENTRIES * MINUTE) + 1) * MINUTE
     periods = defaultdict[int, list[int]](list)
     for at in times:
         periods[(at - times[0]) // width].append(_whole_seconds(at - times[0]))
     for period in periods.values():
-        yield _table("[[arrivals]]", count=len(period), at_us=period[0], over_us=period[-1] - period[0])
+        yield _format_table("[[arrivals]]", count=len(period), at_us=period[0], over_us=period[-1] - period[0])
 
 
 def _whole_seconds(us: int) -> int:
     return us - us % SECOND
 
 
-def _outages(
+def _outage_tables(
     failures: Iterable[FailedDelivery], successes: Sequence[int], start: int
 ) -> tuple[list[str], list[FailedDelivery]]:
     """Return the tables of the largest outages, and the failures that are not part of them."""
@@ -97,39 +101,50 @@ def _outages(
     outages: dict[int, str] = {}
     background = []
     for next_success, run in sorted(runs.items(), key=lambda item: -len(item[1])):
-        began = _whole_seconds(min(one.first_at for one in run) - start)
-        last_failed_at = max(one.last_failed_at for one in run)
-        ended = _whole_seconds(min([last_failed_at + SECOND, *successes[next_success : next_success + 1]]) - start)
-        if len(run) >= _MIN_OUTAGE and ended - began > SECOND and len(outages) < _MAX_ENTRIES:
-            response = "timeout" if 2 * sum(one.unknown for one in run) > len(run) else "error"
-            outages[began] = _table("[[outages]]", at_us=began, duration_us=ended - began, response=response)
+        start_us = _whole_seconds(min(run_failure.first_at for run_failure in run) - start)
+        last_failed_at = max(run_failure.last_failed_at for run_failure in run)
+        end_us = _whole_seconds(min([last_failed_at + SECOND, *successes[next_success : next_success + 1]]) - start)
+        if len(run) >= _MIN_OUTAGE_FAILURES and end_us - start_us > SECOND and len(outages) < _MAX_ENTRIES:
+            response = "timeout" if 2 * sum(run_failure.unknown for run_failure in run) > len(run) else "error"
+            outages[start_us] = _format_table(
+                "[[outages]]", at_us=start_us, duration_us=end_us - start_us, response=response
+            )
         else:
             background += run
-    return [outages[began] for began in sorted(outages)], background
+    return [outages[start_us] for start_us in sorted(outages)], background
 
 
-def _failures(background: Sequence[FailedDelivery], deliveries: int, totals: Totals) -> Iterator[str]:
+def _failure_tables(background: Sequence[FailedDelivery], deliveries: int, totals: Totals) -> Iterator[str]:
     """Describe the failures outside outages, grouped by the number of attempts that failed."""
     invalid, lost = deliveries * totals.rejected_first / totals.deliveries, 0
     population = max(deliveries, invalid + len(background))
-    groups, lasted = Counter[int](), dict[int, int]()
-    for one in background:
-        if one.fate == RetryResult.REJECTED:
+    groups, durations = Counter[int](), dict[int, int]()
+    for failure in background:
+        if failure.fate == RetryResult.REJECTED:
             invalid += 1
-        elif one.unknown and one.attempts <= 2:
+        elif failure.unknown and failure.attempts <= 2:
             lost += 1
         else:
-            failed = MAX_ATTEMPTS if one.fate in EXHAUSTED else one.attempts - (one.fate == RetryResult.RECOVERED)
-            groups[failed] += 1
-            duration = _whole_seconds(one.last_failed_at - one.first_at)
-            lasted[failed] = min(lasted.get(failed, duration), duration)
+            failed_attempts = (
+                MAX_ATTEMPTS
+                if failure.fate in EXHAUSTED
+                else failure.attempts - (failure.fate == RetryResult.RECOVERED)
+            )
+            groups[failed_attempts] += 1
+            duration = _whole_seconds(failure.last_failed_at - failure.first_at)
+            durations[failed_attempts] = min(durations.get(failed_attempts, duration), duration)
     throttled = _share(totals.throttled_attempts, totals.attempts)
     lost_ack = _share(lost * (1 - throttled), population + lost)
-    yield _table("[failures]", invalid=_share(invalid, population), throttled=throttled, lost_ack=lost_ack)
-    for failed, count in sorted(groups.items()):
-        yield _table("[[failures.recovery]]", share=_share(count, population), attempts=failed, after_us=lasted[failed])
+    yield _format_table("[failures]", invalid=_share(invalid, population), throttled=throttled, lost_ack=lost_ack)
+    for failed_attempts, count in sorted(groups.items()):
+        yield _format_table(
+            "[[failures.recovery]]",
+            share=_share(count, population),
+            attempts=failed_attempts,
+            after_us=durations[failed_attempts],
+        )
 
 
-def _share(part: float, whole: float) -> float:
+def _share(part: float, total: float) -> float:
     """Divide, rounding down so that shares never add up to more than 1."""
-    return int(1e6 * part / max(whole, 1)) / 1e6
+    return int(1e6 * part / max(total, 1)) / 1e6

@@ -64,10 +64,14 @@ class TuningFinding:
         recovery, policy = self.recovery, self.recovery.policy
         totals, arrivals = recovery.history.totals, recovery.history.arrivals
         attempts = max(totals.attempts, 1)
-        fates = [f"{n:,} {fate.name.lower().replace('_', ' ')}" for fate in RetryResult if (n := recovery.fates[fate])]
+        fates = [
+            f"{count:,} {fate.name.lower().replace('_', ' ')}"
+            for fate in RetryResult
+            if (count := recovery.fates[fate])
+        ]
         waits = {"queued": totals.queued_us, "in backoff": totals.backoff_us, "blocked": totals.blocked_us}
         waiting = ", ".join(f"{span(us // totals.deliveries)} {name}" for name, us in waits.items() if us)
-        busy = totals.executing_us / max(totals.executing_us + sum(waits.values()), 1)
+        busy_share = totals.executing_us / max(totals.executing_us + sum(waits.values()), 1)
         return [
             ("Deliveries", f"{totals.deliveries:,} from {utc(min(arrivals))} to {utc(max(arrivals))}"),
             (
@@ -87,7 +91,10 @@ class TuningFinding:
                 f"{totals.throttled_attempts / attempts:.1%} throttled",
             ),
             ("Mean time waiting", waiting or "none"),
-            ("Mean time executing", f"{span(totals.executing_us // totals.deliveries)} ({busy:.1%} of the total)"),
+            (
+                "Mean time executing",
+                f"{span(totals.executing_us // totals.deliveries)} ({busy_share:.1%} of the total)",
+            ),
         ]
 
     def conclusion(self) -> list[str]:
@@ -148,15 +155,15 @@ def overview(findings: list[TuningFinding]) -> ReportTable:
         ("Policy of", "Deliveries", "Failed", "Incidents", "Max attempts", "Recommended"),
         [
             (
-                one.title,
-                f"{one.recovery.history.totals.deliveries:,}",
-                f"{one.recovery.history.totals.failed_first:,}",
-                f"{one.recovery.incidents:,}",
-                str(one.recovery.policy.max_attempts),
+                finding.title,
+                f"{finding.recovery.history.totals.deliveries:,}",
+                f"{finding.recovery.history.totals.failed_first:,}",
+                f"{finding.recovery.incidents:,}",
+                str(finding.recovery.policy.max_attempts),
                 str(budget.max_attempts)
-                if (budget := one.advice.recommendation)
-                else one.advice.verdict.replace("_", " "),
+                if (budget := finding.advice.recommendation)
+                else finding.advice.verdict.replace("_", " "),
             )
-            for one in findings
+            for finding in findings
         ],
     )

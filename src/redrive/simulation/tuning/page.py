@@ -48,15 +48,15 @@ def _details(finding: TuningFinding) -> Iterator[report.Html]:
             (
                 "Cumulative recovery",
                 "The share of failed deliveries that recovered. Each incident counts once.",
-                _recovery,
+                _draw_recovery,
             ),
             (
                 "Cost of each attempt cap",
                 "Finished deliveries, had retries stopped at the labelled attempt. Each dead letter is one operator "
                 "touch. Latency is the age of the slowest delivery that a retry recovered.",
-                _costs,
+                _draw_costs,
             ),
-            ("Recovery rate by category", "The chance that an attempt succeeds, by first failure.", _categories),
+            ("Recovery rate by category", "The chance that an attempt succeeds, by first failure.", _draw_categories),
         )
         for title, caption, draw in charts:
             yield report.chart(f"{title}: {finding.title}", caption, partial(draw, finding))
@@ -73,7 +73,7 @@ def _percent_by_attempt(axes: Axes, label: str) -> None:
     axes.locator_params(axis="x", integer=True, min_n_ticks=1)
 
 
-def _recovery(finding: TuningFinding, figure: Figure) -> None:
+def _draw_recovery(finding: TuningFinding, figure: Figure) -> None:
     recovery, budget = finding.recovery, finding.advice.recommendation
     by_attempt, by_age = figure.subplots(1, 2, sharey=True)
     attempts = range(1, recovery.last_attempt + 1)
@@ -83,8 +83,8 @@ def _recovery(finding: TuningFinding, figure: Figure) -> None:
     _percent_by_attempt(by_attempt, "Failed deliveries recovered")
     rows = recovery.by_age()
     oldest = max(rows[-1].age_us, budget.max_age_us if budget else 0)
-    shown = slice(max(0, age_bracket(rows[0].age_us) - 1), age_bracket(oldest) + 2)
-    by_age.step([age / SECOND for age in AGES_US[shown]], recovery.age_curve.recovered[shown], where="post")
+    age_range = slice(max(0, age_bracket(rows[0].age_us) - 1), age_bracket(oldest) + 2)
+    by_age.step([age / SECOND for age in AGES_US[age_range]], recovery.age_curve.recovered[age_range], where="post")
     by_age.set(xscale="log", xlabel="Age")
     if budget is not None:
         style = {"color": _ACCENT, "linestyle": "--", "linewidth": 1.3}
@@ -94,7 +94,7 @@ def _recovery(finding: TuningFinding, figure: Figure) -> None:
     figure.legend(loc="outside lower center", ncols=4)
 
 
-def _costs(finding: TuningFinding, figure: Figure) -> None:
+def _draw_costs(finding: TuningFinding, figure: Figure) -> None:
     points, budget = tradeoffs(finding.recovery), finding.advice.recommendation
     latencies = [max(point.slowest_us, 1) / SECOND for point in points]
     costs = {
@@ -119,7 +119,7 @@ def _costs(finding: TuningFinding, figure: Figure) -> None:
         panels[1].legend(loc="upper right")
 
 
-def _categories(finding: TuningFinding, figure: Figure) -> None:
+def _draw_categories(finding: TuningFinding, figure: Figure) -> None:
     axes = figure.subplots()
     for row in finding.recovery.by_category()[: len(report.COLOURS)]:
         label = f"{row.category} ({row.deliveries:,})"

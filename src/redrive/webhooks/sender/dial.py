@@ -29,8 +29,8 @@ from redrive.webhooks.sender.tls import TlsContexts, key_material_failure, tls_c
 MAX_ADDRESSES: Final = 8
 """Maximum number of addresses to try per attempt. The SSRF check still covers all resolved addresses."""
 _LOCAL_ERRORS = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL, errno.EAGAIN))
-_LOST = frozenset((errno.ECONNRESET, errno.ECONNABORTED, errno.EPIPE, errno.ENOTCONN))
-_GAI = {getattr(socket, name): name for name in dir(socket) if name.startswith("EAI_")}
+_CONNECTION_LOST_ERRORS = frozenset((errno.ECONNRESET, errno.ECONNABORTED, errno.EPIPE, errno.ENOTCONN))
+_GAI_ERROR_NAMES = {getattr(socket, name): name for name in dir(socket) if name.startswith("EAI_")}
 
 
 class DialFailed(Exception):
@@ -41,7 +41,7 @@ class DialFailed(Exception):
         self.failure = failure
 
 
-def _failed(phase: Phase, fault: Fault, detail: str) -> DialFailed:
+def _dial_error(phase: Phase, fault: Fault, detail: str) -> DialFailed:
     return DialFailed(TransportFailure(phase, fault, sent=False, detail=detail))
 
 
@@ -67,16 +67,16 @@ class Dialler:
         """
         endpoint = pool.endpoint
         try:
-            context = self._context(endpoint)
+            context = self._tls_context(endpoint)
             addresses = await self._allowed_addresses(endpoint, timeouts, total_at)
-            sock = await self._reach(endpoint, addresses, timeouts, total_at)
-            return await self._secure(pools, pool, sock, context, timeouts, total_at)
+            sock = await self._connect_any(endpoint, addresses, timeouts, total_at)
+            return await self._start_transport(pools, pool, sock, context, timeouts, total_at)
         except DialFailed as exc:
             return exc.failure
 
     # -- steps -----------------------------------------------------------------------------------
 
-    def _context(self, endpoint: HttpEndpoint) -> ssl.SSLContext | None:
+    def _tls_context(self, endpoint: HttpEndpoint) -> ssl.SSLContext | None:
         if endpoint.scheme != "https":
             return None
         try:
@@ -84,73 +84,73 @@ class Dialler:
         except OSError as exc:
             raise DialFailed(key_material_failure(exc, endpoint.tls)) from None
         except ValueError:  # an invalid file path
-            raise _failed(Phase.TLS, Fault.OURS, "key_material") from None
+            raise _dial_error(Phase.TLS, Fault.OURS, "key_material") from None
 
     async def _allowed_addresses(self, endpoint: HttpEndpoint, timeouts: Timeouts, total_at: float) -> list[IPAddress]:
         """Resolve the host and return its addresses, failing if SSRF protection blocks any of them."""
         literal = literal_address(endpoint.host)
         if literal is not None:
-            found = [literal]
+            resolved = [literal]
         else:
             name = endpoint.host if endpoint.local_names else public_name(endpoint.host)
-            found = await self._resolve(name, endpoint.port, timeouts, total_at)
-        judged: list[IPAddress] = []
-        for text in found:
+            resolved = await self._resolve(name, endpoint.port, timeouts, total_at)
+        allowed_addresses: list[IPAddress] = []
+        for text in resolved:
             try:
                 address = ipaddress.ip_address(text)
             except ValueError:
-                raise _failed(Phase.DNS, Fault.REFUSED, "bad_answer") from None
+                raise _dial_error(Phase.DNS, Fault.REFUSED, "bad_answer") from None
             if isinstance(address, ipaddress.IPv6Address) and address.scope_id is not None:
-                raise _failed(Phase.GUARD, Fault.FORBIDDEN, "zone")
+                raise _dial_error(Phase.GUARD, Fault.FORBIDDEN, "zone")
             reason = endpoint.guard(address)
             if reason is not None:
-                raise _failed(Phase.GUARD, Fault.FORBIDDEN, reason)
-            judged.append(address)
-        return judged[:MAX_ADDRESSES]
+                raise _dial_error(Phase.GUARD, Fault.FORBIDDEN, reason)
+            allowed_addresses.append(address)
+        return allowed_addresses[:MAX_ADDRESSES]
 
     async def _resolve(self, host: str, port: int, timeouts: Timeouts, total_at: float) -> list[str]:
         loop = asyncio.get_running_loop()
         try:
             async with asyncio.timeout_at(min(loop.time() + timeouts.dns, total_at)):
-                found = await self._resolver.resolve(host, port)
+                addresses = await self._resolver.resolve(host, port)
         except TimeoutError:
-            raise _failed(Phase.DNS, Fault.TIMEOUT, "dns") from None
+            raise _dial_error(Phase.DNS, Fault.TIMEOUT, "dns") from None
         except ResolverBusy:
-            raise _failed(Phase.DNS, Fault.OURS, "resolver_busy") from None
+            raise _dial_error(Phase.DNS, Fault.OURS, "resolver_busy") from None
         except socket.gaierror as exc:
-            ours = exc.errno == getattr(socket, "EAI_MEMORY", None)
-            code = _GAI.get(exc.errno or 0, "EAI")
-            raise _failed(Phase.DNS, Fault.OURS if ours else Fault.REFUSED, code) from None
+            is_local_error = exc.errno == getattr(socket, "EAI_MEMORY", None)
+            code = _GAI_ERROR_NAMES.get(exc.errno or 0, "EAI")
+            raise _dial_error(Phase.DNS, Fault.OURS if is_local_error else Fault.REFUSED, code) from None
         except OSError as exc:
             fault = Fault.OURS if exc.errno in _LOCAL_ERRORS else Fault.REFUSED
-            raise _failed(Phase.DNS, fault, _errno(exc)) from None
+            raise _dial_error(Phase.DNS, fault, _errno_name(exc)) from None
         except RuntimeError:  # no thread could be started
-            raise _failed(Phase.DNS, Fault.OURS, "no_thread") from None
-        if not found:
-            raise _failed(Phase.DNS, Fault.REFUSED, "EAI_NODATA")
-        return found
+            raise _dial_error(Phase.DNS, Fault.OURS, "no_thread") from None
+        if not addresses:
+            raise _dial_error(Phase.DNS, Fault.REFUSED, "EAI_NODATA")
+        return addresses
 
-    async def _reach(
+    async def _connect_any(
         self, endpoint: HttpEndpoint, addresses: list[IPAddress], timeouts: Timeouts, total_at: float
     ) -> socket.socket:
         """Open a TCP connection or proxy tunnel to the first address that accepts it."""
         loop = asyncio.get_running_loop()
-        until = min(loop.time() + timeouts.connect, total_at)
+        deadline = min(loop.time() + timeouts.connect, total_at)
         failure: DialFailed | None = None
-        for left in range(len(addresses), 0, -1):
-            address = addresses[-left]
+        for remaining in range(len(addresses), 0, -1):
+            address = addresses[-remaining]
             now = loop.time()
             # Split the remaining time, so that an unresponsive address cannot use all of it.
-            share = until if left == 1 else now + (until - now) / left
+            address_deadline = deadline if remaining == 1 else now + (deadline - now) / remaining
             try:
                 if endpoint.proxy is None:
-                    return await self._connect(str(address), endpoint.port, share)
-                return await self._tunnel(endpoint, address, share, timeouts, total_at)
+                    return await self._connect(str(address), endpoint.port, address_deadline)
+                return await self._tunnel(endpoint, address, address_deadline, timeouts, total_at)
             except DialFailed as exc:
                 # Prefer a remote failure over a local resource error on a later address.
                 if failure is None or exc.failure.fault is not Fault.OURS:
                     failure = exc
-                if loop.time() >= until or exc.failure.fault is Fault.MALFORMED:
+                if loop.time() >= deadline or exc.failure.fault is Fault.MALFORMED:
                     break
         assert failure is not None  # there is always at least one address
         raise failure
@@ -172,9 +172,9 @@ class Dialler:
             if sock is not None:
                 sock.close()
             if isinstance(exc, TimeoutError) and exc.errno is None:
-                raise _failed(Phase.CONNECT, Fault.TIMEOUT, "connect") from None
+                raise _dial_error(Phase.CONNECT, Fault.TIMEOUT, "connect") from None
             if isinstance(exc, OSError):
-                raise _failed(Phase.CONNECT, _connect_fault(exc), _errno(exc)) from None
+                raise _dial_error(Phase.CONNECT, _connect_fault(exc), _errno_name(exc)) from None
             raise
         return sock
 
@@ -189,23 +189,23 @@ class Dialler:
                 literal = (await self._resolve(proxy.host, proxy.port, timeouts, total_at))[0]
             sock = await self._connect(literal, proxy.port, until)
         except DialFailed as exc:
-            raise _failed(Phase.PROXY, Fault.OURS, exc.failure.detail) from None
+            raise _dial_error(Phase.PROXY, Fault.OURS, exc.failure.detail) from None
         try:
             async with asyncio.timeout_at(until):
                 failure = await open_tunnel(sock, address, endpoint.port, proxy.authorization)
         except BaseException as exc:
             sock.close()
             if isinstance(exc, TimeoutError) and exc.errno is None:
-                raise _failed(Phase.PROXY, Fault.TIMEOUT, "connect") from None
+                raise _dial_error(Phase.PROXY, Fault.TIMEOUT, "connect") from None
             if isinstance(exc, OSError):
-                raise _failed(Phase.PROXY, Fault.LOST, _errno(exc)) from None
+                raise _dial_error(Phase.PROXY, Fault.LOST, _errno_name(exc)) from None
             raise
         if failure is not None:
             sock.close()
             raise DialFailed(failure)
         return sock
 
-    async def _secure(
+    async def _start_transport(
         self,
         pools: Pools,
         pool: EndpointPool,
@@ -237,8 +237,8 @@ class Dialler:
             connection.abort()
             if isinstance(exc, OSError | ValueError):
                 if context is None and isinstance(exc, OSError):
-                    raise _failed(Phase.CONNECT, _connect_fault(exc), _errno(exc)) from None
-                raise _failed(Phase.TLS, *_secure_fault(exc)) from None
+                    raise _dial_error(Phase.CONNECT, _connect_fault(exc), _errno_name(exc)) from None
+                raise _dial_error(Phase.TLS, *_tls_fault(exc)) from None
             raise
         finally:
             if not isinstance(loop, asyncio.BaseEventLoop):
@@ -248,25 +248,25 @@ class Dialler:
         return connection
 
 
-def _secure_fault(exc: OSError | ValueError) -> tuple[Fault, str]:
+def _tls_fault(exc: OSError | ValueError) -> tuple[Fault, str]:
     if isinstance(exc, ssl.SSLError):
         return tls_code(exc)
     if isinstance(exc, TimeoutError):
-        return Fault.TIMEOUT, "tls" if exc.errno is None else _errno(exc)
+        return Fault.TIMEOUT, "tls" if exc.errno is None else _errno_name(exc)
     if isinstance(exc, OSError):
-        return (Fault.OURS if exc.errno in _LOCAL_ERRORS else Fault.LOST), _errno(exc)
+        return (Fault.OURS if exc.errno in _LOCAL_ERRORS else Fault.LOST), _errno_name(exc)
     return Fault.REFUSED, "server_name"  # not a valid TLS server name
 
 
 def _connect_fault(exc: OSError) -> Fault:
     if exc.errno in _LOCAL_ERRORS:
         return Fault.OURS
-    if exc.errno in _LOST:
+    if exc.errno in _CONNECTION_LOST_ERRORS:
         return Fault.LOST
     return Fault.TIMEOUT if exc.errno == errno.ETIMEDOUT else Fault.REFUSED
 
 
-def _errno(exc: OSError) -> str:
+def _errno_name(exc: OSError) -> str:
     if exc.errno is None:
         return "eof" if isinstance(exc, ConnectionError) else type(exc).__name__
     return errno.errorcode.get(exc.errno, f"errno_{exc.errno}")

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 MAX_INTERIM: Final = 16
 """1xx responses tolerated before a final one."""
 _STATUS_LINE: Final = re.compile(rb"HTTP/1\.[0-9][ \t]+([0-9]{3})(?![^ \t\r])")
-_END: Final = re.compile(rb"\n\r?\n")
+_HEAD_END: Final = re.compile(rb"\n\r?\n")
 
 
 class LenientHead(NamedTuple):
@@ -40,12 +40,12 @@ def read_odd_head(data: bytes) -> LenientHead | None:
     start = 0
     for _ in range(MAX_INTERIM + 1):
         start = len(data) - len(data[start:].lstrip(b"\r\n"))
-        line, ended, _ = data[start : start + 256].partition(b"\n")
+        line, newline, _ = data[start : start + 256].partition(b"\n")
         if not line.startswith(b"HTTP/1.") and not b"HTTP/1.".startswith(line):
             raise InvalidHead("not_http_1")
         match = _STATUS_LINE.match(line)
         if match is None:
-            if ended or len(line) == 256:
+            if newline or len(line) == 256:
                 raise InvalidHead("status_line")
             return None
         status = int(match[1])
@@ -53,23 +53,23 @@ def read_odd_head(data: bytes) -> LenientHead | None:
             raise InvalidHead("status")
         if status == 101:
             raise InvalidHead("upgrade")
-        end = _END.search(data, start)
+        end = _HEAD_END.search(data, start)
         if end is None:
             return None
         if status >= 200:
-            return LenientHead(status, _fields(data[start : end.start()]), end.end())
+            return LenientHead(status, _parse_fields(data[start : end.start()]), end.end())
         start = end.end()
     raise InvalidHead("interim_limit")
 
 
-def _fields(head: bytes) -> tuple[tuple[bytes, bytes], ...]:
+def _parse_fields(head: bytes) -> tuple[tuple[bytes, bytes], ...]:
     """Parse the header fields of a head without its final line ending, skipping lines that have no name."""
-    found: list[tuple[bytes, bytes]] = []
+    headers: list[tuple[bytes, bytes]] = []
     for line in head.split(b"\n")[1:]:
         name, colon, value = line.partition(b":")
         if line[:1] in (b" ", b"\t"):
-            if found:
-                found[-1] = (found[-1][0], found[-1][1] + b" " + line.strip())
+            if headers:
+                headers[-1] = (headers[-1][0], headers[-1][1] + b" " + line.strip())
         elif colon and name.strip():
-            found.append((name.strip().lower(), value.strip()))
-    return tuple(found)
+            headers.append((name.strip().lower(), value.strip()))
+    return tuple(headers)

@@ -72,7 +72,7 @@ class Pools:
     ) -> None:
         self.loop = loop
         self.taken = 0
-        self._max = max_connections
+        self._max_connections = max_connections
         self._max_per_endpoint = max_per_endpoint
         self._idle_s = idle_s
         self._max_age_s = max_age_s
@@ -80,7 +80,7 @@ class Pools:
         self._waiting: OrderedDict[EndpointPool, None] = OrderedDict()
         self._deadlines: dict[_Waiter, float] = {}
         self._open: set[SenderConnection] = set()
-        self._closers: OrderedDict[HttpEndpoint, None] = OrderedDict()
+        self._no_keep_alive: OrderedDict[HttpEndpoint, None] = OrderedDict()
         self._clock: asyncio.TimerHandle | None = None
         self._closing: asyncio.Future[None] | None = None
 
@@ -102,9 +102,9 @@ class Pools:
             return None  # earlier waiters go first
         if pool.taken >= self._max_per_endpoint:
             self._evict(pool)
-        if self.taken >= self._max:
+        if self.taken >= self._max_connections:
             self._evict(None)
-        if pool.taken >= self._max_per_endpoint or self.taken >= self._max:
+        if pool.taken >= self._max_per_endpoint or self.taken >= self._max_connections:
             return None  # nothing could be evicted, or a waiter got the freed slot
         self._grant(pool)
         return SLOT
@@ -121,7 +121,7 @@ class Pools:
         pool.waiters[waiter] = fresh
         self._waiting[pool] = None
         self._deadlines[waiter] = until
-        self._start_clock()
+        self._start_timer()
         try:
             return await waiter
         except asyncio.CancelledError:
@@ -145,7 +145,9 @@ class Pools:
     def _evict(self, pool: EndpointPool | None) -> None:
         """Free a slot by closing the idle connection closest to expiry, in ``pool`` or, if None, in any pool."""
         pools = self._pools.values() if pool is None else (pool,)
-        idle = [connection for one in pools for connection in (*one.idle, *one.watched)]
+        idle = [
+            connection for candidate_pool in pools for connection in (*candidate_pool.idle, *candidate_pool.watched)
+        ]
         if idle:
             min(idle, key=lambda connection: connection.deadline).close()
 
@@ -168,15 +170,15 @@ class Pools:
             return
         if pool.keeps and pool.watched:
             watched, pool.watched = pool.watched, []
-            for other in watched:
-                self._reuse(other, now)
+            for watched_connection in watched:
+                self._reuse(watched_connection, now)
         self._reuse(connection, now)
 
     def _reuse(self, connection: SenderConnection, now: float) -> None:
         """Hand a connection to the next waiter, or keep it idle."""
         pool = connection.pool
         if self._waiting:
-            if self.taken >= self._max and self._is_unfair(pool):
+            if self.taken >= self._max_connections and self._is_unfair(pool):
                 connection.close()  # its slot goes to the endpoint that has the fewest
                 return
             while pool.waiters:
@@ -191,7 +193,9 @@ class Pools:
                 else:
                     waiter.set_result(connection)
                 return
-            if self.taken >= self._max and any(one.taken < self._max_per_endpoint for one in self._waiting):
+            if self.taken >= self._max_connections and any(
+                waiting_pool.taken < self._max_per_endpoint for waiting_pool in self._waiting
+            ):
                 connection.close()
                 return
         connection.deadline = now + self._idle_s
@@ -200,7 +204,7 @@ class Pools:
     def _may_reuse(self, connection: SenderConnection) -> bool:
         """Decide whether to reuse a connection to an endpoint whose keep-alive support is unproven."""
         pool = connection.pool
-        if pool.endpoint in self._closers:
+        if pool.endpoint in self._no_keep_alive:
             return False
         if connection.served > 1:
             pool.keeps = True
@@ -210,14 +214,14 @@ class Pools:
 
     def _has_trial(self, pool: EndpointPool) -> bool:
         """Return whether the pool is keeping a connection open to test whether the server supports keep-alive."""
-        return pool.endpoint not in self._closers and pool.trial is not None and pool.trial.broken is None
+        return pool.endpoint not in self._no_keep_alive and pool.trial is not None and pool.trial.broken is None
 
     def outlived(self, connection: SenderConnection) -> None:
         """Allow keep-alive for the endpoint again if this idle connection stayed open long enough."""
         if connection.answered_at is not None:
             kept_s = self.loop.time() - connection.answered_at
             if kept_s >= min(self._idle_s, SOON_S):
-                self._closers.pop(connection.pool.endpoint, None)
+                self._no_keep_alive.pop(connection.pool.endpoint, None)
 
     def ended(self, connection: SenderConnection) -> None:
         """Handle a close or unsolicited data from the peer. If it closely follows a response, turn off keep-alive."""
@@ -229,36 +233,38 @@ class Pools:
         pool = connection.pool
         pool.keeps = False
         pool.idle, pool.watched = [], pool.watched + pool.idle
-        self._closers[pool.endpoint] = None
-        if len(self._closers) > MAX_CLOSERS:
-            self._closers.popitem(last=False)
+        self._no_keep_alive[pool.endpoint] = None
+        if len(self._no_keep_alive) > MAX_CLOSERS:
+            self._no_keep_alive.popitem(last=False)
 
     def _is_unfair(self, pool: EndpointPool) -> bool:
-        return any(other.taken + 1 < pool.taken for other in self._waiting if other is not pool)
+        return any(other_pool.taken + 1 < pool.taken for other_pool in self._waiting if other_pool is not pool)
 
     def discard(self, connection: SenderConnection) -> None:
         """Remove a closed or closing connection and free its slot."""
         connection.has_slot = False
         pool = connection.pool
-        for kept in (pool.idle, pool.watched):
-            if connection in kept:
-                kept.remove(connection)
+        for connections in (pool.idle, pool.watched):
+            if connection in connections:
+                connections.remove(connection)
         self.free(pool)
 
     def free(self, pool: EndpointPool) -> None:
         """Free a slot and grant it to the next waiter."""
         pool.taken -= 1
         self.taken -= 1
-        while self._waiting and self.taken < self._max:
-            ready = [one for one in self._waiting if one.taken < self._max_per_endpoint]
-            if not ready:
+        while self._waiting and self.taken < self._max_connections:
+            eligible_pools = [
+                waiting_pool for waiting_pool in self._waiting if waiting_pool.taken < self._max_per_endpoint
+            ]
+            if not eligible_pools:
                 break
-            chosen = min(ready, key=lambda one: one.taken)
-            waiter = next(iter(chosen.waiters))
+            next_pool = min(eligible_pools, key=lambda waiting_pool: waiting_pool.taken)
+            waiter = next(iter(next_pool.waiters))
             if not waiter.done():
-                self._grant(chosen)
+                self._grant(next_pool)
                 waiter.set_result(SLOT)
-            self._forget_waiter(chosen, waiter)
+            self._forget_waiter(next_pool, waiter)
         self._forget_pool(pool)
 
     def _forget_waiter(self, pool: EndpointPool, waiter: _Waiter) -> None:
@@ -276,9 +282,9 @@ class Pools:
     def opened(self, connection: SenderConnection) -> None:
         connection.max_age_at = self.loop.time() + self._max_age_s
         self._open.add(connection)
-        self._start_clock()
+        self._start_timer()
 
-    def _start_clock(self) -> None:
+    def _start_timer(self) -> None:
         if self._clock is None:
             self._clock = self.loop.call_later(TICK_S, self._tick)
 
@@ -289,9 +295,9 @@ class Pools:
 
     def _tick(self) -> None:
         now = self.loop.time()
-        for waiter in [one for one, until in self._deadlines.items() if until <= now]:
-            _give_up(waiter)
-        for connection in [one for one in self._open if one.deadline <= now]:
+        for waiter in [pending_waiter for pending_waiter, until in self._deadlines.items() if until <= now]:
+            _abandon_waiter(waiter)
+        for connection in [open_connection for open_connection in self._open if open_connection.deadline <= now]:
             connection.expire()
         self._clock = self.loop.call_later(TICK_S, self._tick) if self._open or self._deadlines else None
 
@@ -301,7 +307,7 @@ class Pools:
             self._closing = self.loop.create_future()
         for pool in list(self._waiting):
             for waiter in list(pool.waiters):
-                _give_up(waiter)
+                _abandon_waiter(waiter)
         for connection in list(self._open):
             if connection.waiter is None:
                 connection.close()
@@ -316,6 +322,6 @@ class Pools:
             self._clock = None
 
 
-def _give_up(waiter: _Waiter) -> None:
+def _abandon_waiter(waiter: _Waiter) -> None:
     if not waiter.done():
         waiter.set_result(None)

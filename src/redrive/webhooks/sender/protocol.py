@@ -26,8 +26,8 @@ from redrive.webhooks.sender.request import PreparedRequest, Request
 from redrive.webhooks.sender.tls import tls_code
 
 NEVER: Final = float("inf")
-_NO_BODY = frozenset((204, 304))
-_SLACK: Final = 65_536
+_NO_BODY_STATUSES = frozenset((204, 304))
+_SLACK_BYTES: Final = 65_536
 """Bytes that chunk headers, extensions and trailers may use beyond eight times the body cap."""
 
 
@@ -57,7 +57,7 @@ class SenderConnection(asyncio.Protocol):
         "_complete",
         "_extra",
         "_fed",
-        "_first_at",
+        "_first_seq_at",
         "_head_done",
         "_headers",
         "_interim",
@@ -128,7 +128,7 @@ class SenderConnection(asyncio.Protocol):
     def abort(self) -> None:
         """Close immediately and free the slot. The future of any request in flight is abandoned."""
         self.waiter = None
-        self._break("closed")
+        self._mark_broken("closed")
         if self._transport is not None:
             self._transport.abort()
 
@@ -138,12 +138,12 @@ class SenderConnection(asyncio.Protocol):
         if transport is None or transport.get_write_buffer_size() > 0:
             self.abort()  # a graceful close would hang if the peer never reads
             return
-        self._break("closed")
+        self._mark_broken("closed")
         transport.close()
 
-    def _break(self, why: str) -> None:
+    def _mark_broken(self, reason: str) -> None:
         if self._broken is None:
-            self._broken = why
+            self._broken = reason
         self.deadline = NEVER
         if self.has_slot:
             self.pools.discard(self)
@@ -157,8 +157,8 @@ class SenderConnection(asyncio.Protocol):
         self._total_at = total_at
         self._fed = 0
         self._begun = self._head_done = False
-        first_at = now + request.timeouts.first_byte
-        self.deadline = first_at if first_at < total_at else total_at
+        first_byte_at = now + request.timeouts.first_byte
+        self.deadline = first_byte_at if first_byte_at < total_at else total_at
         self.served += 1
         waiter: asyncio.Future[Observation] = self.pools.loop.create_future()
         self.waiter = waiter
@@ -182,31 +182,31 @@ class SenderConnection(asyncio.Protocol):
             self.pools.outlived(self)
             self.close()
         elif self._head_done:
-            self._end(truncated=True, reuse=False)
+            self._finish_response(truncated=True, reuse=False)
         else:
             self._fail(Fault.TIMEOUT, "total" if self.deadline == self._total_at else "first_byte")
 
     def shut(self) -> None:
         """End the current request on shutdown, keeping the response if its head has arrived."""
         if self._head_done:
-            self._end(truncated=True, reuse=False)
+            self._finish_response(truncated=True, reuse=False)
         else:
             self._fail(Fault.LOST, "shutdown")
 
     def _fail(self, fault: Fault, detail: str) -> None:
         """Fail a request that has no response head. It was written, so it may have taken effect."""
         phase = Phase.HEAD if self._begun or fault is Fault.MALFORMED else Phase.SEND
-        self._settle(TransportFailure(phase, fault, sent=True, detail=detail))
+        self._resolve_waiter(TransportFailure(phase, fault, sent=True, detail=detail))
         self.abort()
 
-    def _end(self, *, truncated: bool, reuse: bool) -> None:
+    def _finish_response(self, *, truncated: bool, reuse: bool) -> None:
         """Complete the request with its response, even if the body is incomplete."""
         body = self._body[0] if len(self._body) == 1 else b"".join(self._body)
         cap = self._request.max_response_body
         if len(body) > cap:
             body = body[:cap]
         # Settle first: release may hand this connection to the next exchange at once.
-        self._settle(Response(self._status, tuple(self._headers), body, truncated))
+        self._resolve_waiter(Response(self._status, tuple(self._headers), body, truncated))
         if reuse:
             self.pools.release(self)
         elif truncated:
@@ -214,7 +214,7 @@ class SenderConnection(asyncio.Protocol):
         else:
             self.close()
 
-    def _end_known(self, known: _CachedHead, data: bytes) -> None:
+    def _finish_from_cache(self, cached_head: _CachedHead, data: bytes) -> None:
         """Complete the request without parsing, because its response head is identical to the cached one.
 
         The total length also matches, so the message ends exactly at the end of ``data``.
@@ -223,11 +223,11 @@ class SenderConnection(asyncio.Protocol):
         request = self._request
         if request.on_head is not None:
             request.on_head()
-        start = len(known.head)
+        start = len(cached_head.head)
         cap = request.max_response_body
-        truncated = known.size - start > cap
+        truncated = cached_head.size - start > cap
         body = data[start : start + cap] if truncated else data[start:]
-        self._settle(Response(known.status, known.headers, body, truncated))
+        self._resolve_waiter(Response(cached_head.status, cached_head.headers, body, truncated))
         if self._is_flushed():
             self.pools.release(self)
         else:
@@ -238,7 +238,7 @@ class SenderConnection(asyncio.Protocol):
         transport = cast("asyncio.Transport", self._transport)
         return not transport.get_write_buffer_size() and not transport.is_closing()
 
-    def _settle(self, observation: Observation) -> None:
+    def _resolve_waiter(self, observation: Observation) -> None:
         waiter, self.waiter = self.waiter, None
         self.deadline = NEVER
         if waiter is not None and not waiter.done():
@@ -256,14 +256,14 @@ class SenderConnection(asyncio.Protocol):
             self.abort()
             return
         if not self._fed:
-            known = self._known
+            cached_head = self._known
             if (
-                known is not None
-                and len(data) == known.size
-                and data.startswith(known.head)
-                and len(known.head) <= self._request.max_response_head
+                cached_head is not None
+                and len(data) == cached_head.size
+                and data.startswith(cached_head.head)
+                and len(cached_head.head) <= self._request.max_response_head
             ):
-                self._end_known(known, data)
+                self._finish_from_cache(cached_head, data)
                 return
             self.deadline = self._total_at
             self._start_response()
@@ -275,7 +275,7 @@ class SenderConnection(asyncio.Protocol):
         if not had_head:
             self._raw = self._raw + data if self._raw else data
             if self._odd:
-                self._read_odd_head()
+                self._parse_head_leniently()
                 return
         self._piece = 0
         try:
@@ -287,7 +287,7 @@ class SenderConnection(asyncio.Protocol):
         request = self._request
         if not self._head_done:
             if self._odd:
-                self._read_odd_head()
+                self._parse_head_leniently()
             elif self._fed > request.max_response_head:
                 self._fail(Fault.MALFORMED, "head_too_large")
             return
@@ -298,19 +298,19 @@ class SenderConnection(asyncio.Protocol):
             if request.on_head is not None:
                 request.on_head()
         if self._body_size > request.max_response_body:
-            self._end(truncated=True, reuse=False)
+            self._finish_response(truncated=True, reuse=False)
         elif self._complete:
             reuse = self._keep_alive and not self._extra and self._ends_with_message(data, had_head)
-            whole = self._length and self._body_size == self._length  # a 304 may have a length but no body
-            if reuse and self._fed == len(data) and whole and not self._interim:
+            has_full_body = self._length and self._body_size == self._length  # a 304 may have a length but no body
+            if reuse and self._fed == len(data) and has_full_body and not self._interim:
                 self._known = _CachedHead(
                     data[: len(data) - self._body_size], len(data), self._status, tuple(self._headers)
                 )
-            self._end(truncated=False, reuse=reuse and self._is_flushed())
-        elif self._extra or self._fed > 8 * request.max_response_body + request.max_response_head + _SLACK:
-            self._end(truncated=True, reuse=False)
+            self._finish_response(truncated=False, reuse=reuse and self._is_flushed())
+        elif self._extra or self._fed > 8 * request.max_response_body + request.max_response_head + _SLACK_BYTES:
+            self._finish_response(truncated=True, reuse=False)
 
-    def _read_odd_head(self) -> None:
+    def _parse_head_leniently(self) -> None:
         """Try the lenient parser on a rejected head, and finish without reading the body once the head is complete."""
         limit = self._request.max_response_head
         try:
@@ -325,10 +325,10 @@ class SenderConnection(asyncio.Protocol):
             self._status, self._headers = head.status, list(head.headers)
             if self._request.on_head is not None:
                 self._request.on_head()
-            self._end(truncated=head.status not in _NO_BODY, reuse=False)
+            self._finish_response(truncated=head.status not in _NO_BODY_STATUSES, reuse=False)
 
     def eof_received(self) -> None:
-        self._lost("eof")
+        self._handle_disconnect("eof")
 
     def connection_lost(self, exc: Exception | None) -> None:
         fault = Fault.LOST
@@ -343,12 +343,12 @@ class SenderConnection(asyncio.Protocol):
         else:
             detail = "closed"
         self.fault = fault
-        self._lost(detail, fault)
+        self._handle_disconnect(detail, fault)
         self.pools.closed(self)
         self._transport = None
         del self._parser  # break the reference cycle through its callbacks
 
-    def _lost(self, detail: str, fault: Fault = Fault.LOST) -> None:
+    def _handle_disconnect(self, detail: str, fault: Fault = Fault.LOST) -> None:
         if self.waiter is not None:
             if not self._head_done:
                 if not self._fed:
@@ -356,13 +356,13 @@ class SenderConnection(asyncio.Protocol):
                 self._fail(fault, detail)
                 return
             # 8: a close-delimited body is complete if the connection closes cleanly.
-            whole = detail == "eof" and self._length is None and not self._chunked
-            self._end(truncated=not whole, reuse=False)
+            is_complete = detail == "eof" and self._length is None and not self._chunked
+            self._finish_response(truncated=not is_complete, reuse=False)
             return
         if self._broken is None:
             self._broken = detail
             self.pools.ended(self)
-        self._break(detail)
+        self._mark_broken(detail)
 
     # -- httptools -------------------------------------------------------------------------------
 
@@ -446,7 +446,7 @@ class SenderConnection(asyncio.Protocol):
         """
         if self._chunked:
             return data.endswith(b"\r\n\r\n") and not data.endswith(b"\r\n\r\n\r\n")
-        length = 0 if self._status in _NO_BODY else (self._length or 0)
+        length = 0 if self._status in _NO_BODY_STATUSES else (self._length or 0)
         if had_head:
             return self._piece == len(data)
         return data.find(b"\r\n\r\n") + 4 + length == len(data)

@@ -24,36 +24,36 @@ async def open_tunnel(
     """
     loop = asyncio.get_running_loop()
     authority = (f"[{address}]" if address.version == 6 else f"{address}").encode() + b":%d" % port
-    ask = b"CONNECT %b HTTP/1.1\r\nHost: %b\r\n" % (authority, authority)
+    request = b"CONNECT %b HTTP/1.1\r\nHost: %b\r\n" % (authority, authority)
     if authorization is not None:
-        ask += b"Proxy-Authorization: %b\r\n" % authorization
-    await loop.sock_sendall(sock, ask + b"\r\n")
-    answer = b""
+        request += b"Proxy-Authorization: %b\r\n" % authorization
+    await loop.sock_sendall(sock, request + b"\r\n")
+    response = b""
     while True:
-        end = answer.find(b"\r\n\r\n")
-        if end >= 0:
-            match = _STATUS.match(answer)
+        head_end = response.find(b"\r\n\r\n")
+        if head_end >= 0:
+            match = _STATUS.match(response)
             if match is None:
-                return _refused(Fault.MALFORMED, "not_http_1")
+                return _proxy_failure(Fault.MALFORMED, "not_http_1")
             status = int(match[1])
             if not 100 <= status < 200:
                 break
-            answer = answer[end + 4 :]  # skip a 1xx response
+            response = response[head_end + 4 :]  # skip a 1xx response
             continue
-        if len(answer) > MAX_ANSWER:
-            return _refused(Fault.MALFORMED, "head_too_large")
+        if len(response) > MAX_ANSWER:
+            return _proxy_failure(Fault.MALFORMED, "head_too_large")
         data = await loop.sock_recv(sock, 4096)
         if not data:
-            return _refused(Fault.LOST, "eof")
-        answer += data
+            return _proxy_failure(Fault.LOST, "eof")
+        response += data
     if status == 407:
-        return _refused(Fault.OURS, "proxy_407")
+        return _proxy_failure(Fault.OURS, "proxy_407")
     if not 200 <= status < 300:
-        return _refused(Fault.REFUSED, f"proxy_{status}")
-    if len(answer) > end + 4:
-        return _refused(Fault.MALFORMED, "unsolicited")  # the client must send the first bytes in the tunnel
+        return _proxy_failure(Fault.REFUSED, f"proxy_{status}")
+    if len(response) > head_end + 4:
+        return _proxy_failure(Fault.MALFORMED, "unsolicited")  # the client must send the first bytes in the tunnel
     return None
 
 
-def _refused(fault: Fault, detail: str) -> TransportFailure:
+def _proxy_failure(fault: Fault, detail: str) -> TransportFailure:
     return TransportFailure(Phase.PROXY, fault, sent=False, detail=detail)

@@ -269,7 +269,7 @@ class RequestTemplate:
         self.fresh = fresh
         self.max_response_head = max_response_head
         self.max_response_body = max_response_body
-        model = Request(
+        sample_request = Request(
             endpoint,
             target,
             [*((name, b"") for name in names), *fixed],
@@ -279,11 +279,15 @@ class RequestTemplate:
             max_response_head=max_response_head,
             max_response_body=max_response_body,
         )
-        varying = b"".join([name.replace(b"%", b"%%") + b": %b\r\n" for name in names])
-        given = b"".join([name + b": \r\n" for name in names])
-        rest = model.head[len(given) : -len(b"Content-Length: 0\r\n\r\n")].replace(b"%", b"%%")
-        opening = b"POST " + target + endpoint.prefix
-        self._format = opening.replace(b"%", b"%%") + varying + rest + b"Content-Length: %d\r\n\r\n%b"
+        varying_lines = b"".join([name.replace(b"%", b"%%") + b": %b\r\n" for name in names])
+        placeholder_lines = b"".join([name + b": \r\n" for name in names])
+        fixed_lines = sample_request.head[len(placeholder_lines) : -len(b"Content-Length: 0\r\n\r\n")].replace(
+            b"%", b"%%"
+        )
+        request_start = b"POST " + target + endpoint.prefix
+        self._format = (
+            request_start.replace(b"%", b"%%") + varying_lines + fixed_lines + b"Content-Length: %d\r\n\r\n%b"
+        )
 
     def request(
         self,
@@ -319,10 +323,10 @@ def _check_name(name: bytes) -> bool:
 
 
 def _check_target(target: bytes) -> bool:
-    good = _TARGET.fullmatch(target) is not None
-    if good and len(target) <= 256 and len(_known_targets) < _KNOWN_MAX:
+    is_valid = _TARGET.fullmatch(target) is not None
+    if is_valid and len(target) <= 256 and len(_known_targets) < _KNOWN_MAX:
         _known_targets.add(target)
-    return good
+    return is_valid
 
 
 def _check_host(host: str, param: str) -> None:

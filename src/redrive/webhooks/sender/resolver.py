@@ -53,15 +53,15 @@ class SystemResolver:
         patience_s: float = 1.0,
         getaddrinfo: Callable[[str, int], list[str]] | None = None,
     ) -> None:
-        self._max = max_lookups
-        self._patience = patience_s
+        self._max_lookups = max_lookups
+        self._stale_after_s = patience_s
         self._getaddrinfo = getaddrinfo or system_lookup
         self._in_flight: dict[str, list[_Lookup]] = {}
         self._count = 0
 
     async def resolve(self, host: str, port: int) -> list[str]:
         loop = asyncio.get_running_loop()
-        lookup = self._join(loop, host, port)
+        lookup = self._join_or_start_lookup(loop, host, port)
         waiter: asyncio.Future[list[str]] = loop.create_future()
         lookup.waiters.add(waiter)
         try:
@@ -69,14 +69,14 @@ class SystemResolver:
         finally:
             lookup.waiters.discard(waiter)
 
-    def _join(self, loop: asyncio.AbstractEventLoop, host: str, port: int) -> _Lookup:
+    def _join_or_start_lookup(self, loop: asyncio.AbstractEventLoop, host: str, port: int) -> _Lookup:
         running = self._in_flight.get(host, [])
         if running:
             newest = running[-1]
-            stale = loop.time() - newest.started > self._patience
-            if not stale or len(running) >= 2 or self._count >= self._max // 2:
+            stale = loop.time() - newest.started > self._stale_after_s
+            if not stale or len(running) >= 2 or self._count >= self._max_lookups // 2:
                 return newest
-        elif self._count >= self._max:
+        elif self._count >= self._max_lookups:
             raise ResolverBusy("all DNS lookup threads are busy")
         lookup = _Lookup(host, loop.time())
         thread = threading.Thread(target=self._run, args=(loop, lookup, port), name="redrive-resolver", daemon=True)
@@ -94,18 +94,18 @@ class SystemResolver:
         except Exception:  # such as UnicodeError; waiters must always get a result
             result = socket.gaierror(socket.EAI_NONAME, "unusable name")
         with contextlib.suppress(RuntimeError):  # the loop closed during the lookup
-            loop.call_soon_threadsafe(self._done, lookup, result)
+            loop.call_soon_threadsafe(self._finish_lookup, lookup, result)
 
-    def _done(self, lookup: _Lookup, result: list[str] | OSError) -> None:
+    def _finish_lookup(self, lookup: _Lookup, result: list[str] | OSError) -> None:
         self._count -= 1
         running = self._in_flight[lookup.host]
         running.remove(lookup)
         # A successful result also serves the waiters of the other lookup for this name.
-        answered = [lookup, *running] if not isinstance(result, OSError) else [lookup]
+        resolved_lookups = [lookup, *running] if not isinstance(result, OSError) else [lookup]
         if not running:
             del self._in_flight[lookup.host]
-        for one in answered:
-            for waiter in one.waiters:
+        for resolved_lookup in resolved_lookups:
+            for waiter in resolved_lookup.waiters:
                 if waiter.done():
                     continue
                 if isinstance(result, OSError):
@@ -147,5 +147,5 @@ def public_name(host: str) -> str:
 def system_lookup(host: str, port: int) -> list[str]:
     """Resolve a host for TCP with a blocking ``getaddrinfo``, and return its unique addresses in order."""
     # Passing bytes bypasses Python's IDNA codec. The name is already encoded.
-    answer = socket.getaddrinfo(host.encode("ascii"), port, type=socket.SOCK_STREAM, proto=socket.IPPROTO_TCP)
-    return list(dict.fromkeys(str(entry[4][0]) for entry in answer))
+    address_infos = socket.getaddrinfo(host.encode("ascii"), port, type=socket.SOCK_STREAM, proto=socket.IPPROTO_TCP)
+    return list(dict.fromkeys(str(entry[4][0]) for entry in address_infos))

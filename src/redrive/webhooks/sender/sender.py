@@ -76,10 +76,10 @@ class Sender:
             if connection.readable():
                 connection = await self._recheck(connection)
         if connection is None:
-            made = await self._acquire(pools, request, total_at)
-            if isinstance(made, TransportFailure):
-                return made
-            connection = made
+            acquired = await self._acquire(pools, request, total_at)
+            if isinstance(acquired, TransportFailure):
+                return acquired
+            connection = acquired
             now = pools.loop.time()
         waiter = None
         try:
@@ -105,16 +105,16 @@ class Sender:
         """Return a connection that is ready for a request, or the failure that prevented getting one."""
         while not self._closed:
             pool = pools.pool(request.endpoint)
-            got = pools.take(pool, fresh=request.fresh)
-            if got is None:
-                got = await pools.wait(pool, fresh=request.fresh, until=total_at)
-            if got is None:
+            granted = pools.take(pool, fresh=request.fresh)
+            if granted is None:
+                granted = await pools.wait(pool, fresh=request.fresh, until=total_at)
+            if granted is None:
                 return _CLOSED if self._closed else _POOL_TIMEOUT
-            if isinstance(got, Slot):
+            if isinstance(granted, Slot):
                 return await self._dial(pools, request, total_at)
-            found = await self._recheck(got) if got.readable() else got
-            if found is not None:
-                return found
+            connection = await self._recheck(granted) if granted.readable() else granted
+            if connection is not None:
+                return connection
         return _CLOSED
 
     async def _recheck(self, connection: SenderConnection) -> SenderConnection | None:
@@ -142,26 +142,26 @@ class Sender:
     ) -> SenderConnection | TransportFailure:
         pool = pools.pool(request.endpoint)
         try:
-            made = await self._dialler.dial(pools, pool, request.timeouts, total_at)
+            connection = await self._dialler.dial(pools, pool, request.timeouts, total_at)
         except BaseException:
             pools.free(pool)
             raise
-        if isinstance(made, TransportFailure):
+        if isinstance(connection, TransportFailure):
             pools.free(pool)
-            return made
-        if made.broken is None:
-            made.has_slot = True
+            return connection
+        if connection.broken is None:
+            connection.has_slot = True
         else:
             pools.free(pool)
         if self._closed:
-            made.close()
+            connection.close()
             return _CLOSED
-        if not made.readable() or await self._recheck(made) is not None:
-            return made
-        phase = Phase.TLS if made.secure else Phase.CONNECT
-        if made.broken == "unsolicited":
+        if not connection.readable() or await self._recheck(connection) is not None:
+            return connection
+        phase = Phase.TLS if connection.secure else Phase.CONNECT
+        if connection.broken == "unsolicited":
             return TransportFailure(phase, Fault.MALFORMED, sent=False, detail="unsolicited")
-        return TransportFailure(phase, made.fault, sent=False, detail=made.broken or "closed")
+        return TransportFailure(phase, connection.fault, sent=False, detail=connection.broken or "closed")
 
     def _make_pools(self) -> Pools:
         connections, per_endpoint, idle_s, max_age_s = self._limits

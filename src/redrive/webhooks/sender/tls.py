@@ -29,7 +29,7 @@ _VERIFY_CODES = {
 
 NO_AUTHORITIES: Final = "no_authorities"
 """``TransportFailure.detail`` when this host has no CA certificates and cannot verify any server."""
-_HASHED = re.compile(r"[0-9a-f]{8}\.[0-9]+")
+_HASHED_CERT_NAME = re.compile(r"[0-9a-f]{8}\.[0-9]+")
 """File names that OpenSSL looks for in a CA directory."""
 
 _Stamp = tuple[tuple[int, int, int] | None, ...]
@@ -40,20 +40,20 @@ class TlsContexts:
 
     def __init__(self, limit: int = 256) -> None:
         self._limit = limit
-        self._made: OrderedDict[Tls, tuple[_Stamp, ssl.SSLContext]] = OrderedDict()
+        self._contexts: OrderedDict[Tls, tuple[_Stamp, ssl.SSLContext]] = OrderedDict()
 
     def get(self, tls: Tls) -> ssl.SSLContext:
         """Return the context for ``tls``. Raises OSError if a file is unusable or there are no CA certificates."""
-        stamp = tuple(_stamp(path) for path in (tls.ca_file, tls.client_cert_file, tls.client_key_file))
-        found = self._made.get(tls)
-        if found is not None and found[0] == stamp:
-            self._made.move_to_end(tls)
-            return found[1]
-        context = _make(tls)
-        self._made[tls] = (stamp, context)
-        self._made.move_to_end(tls)
-        if len(self._made) > self._limit:
-            self._made.popitem(last=False)
+        stamp = tuple(_file_stamp(path) for path in (tls.ca_file, tls.client_cert_file, tls.client_key_file))
+        cached = self._contexts.get(tls)
+        if cached is not None and cached[0] == stamp:
+            self._contexts.move_to_end(tls)
+            return cached[1]
+        context = _create_context(tls)
+        self._contexts[tls] = (stamp, context)
+        self._contexts.move_to_end(tls)
+        if len(self._contexts) > self._limit:
+            self._contexts.popitem(last=False)
         return context
 
 
@@ -64,33 +64,35 @@ class NoAuthorities(OSError):
 def has_authorities() -> bool:
     """Return whether this host has system CA certificates."""
     try:
-        _make(Tls())
+        _create_context(Tls())
     except NoAuthorities:
         return False
     return True
 
 
-def _has_folder_of_authorities() -> bool:
+def _has_ca_directory() -> bool:
     """Check for a CA directory. OpenSSL loads it during handshakes, so a new context does not count its files."""
     paths = ssl.get_default_verify_paths()
     folders = map(Path, os.environ.get(paths.openssl_capath_env, paths.openssl_capath).split(os.pathsep))
-    return any(_HASHED.fullmatch(file.name) for folder in folders if folder.is_dir() for file in folder.iterdir())
+    return any(
+        _HASHED_CERT_NAME.fullmatch(file.name) for folder in folders if folder.is_dir() for file in folder.iterdir()
+    )
 
 
-def _stamp(path: str | None) -> tuple[int, int, int] | None:
+def _file_stamp(path: str | None) -> tuple[int, int, int] | None:
     if path is None:
         return None
     stat = Path(path).stat()
     return stat.st_mtime_ns, stat.st_size, stat.st_ino
 
 
-def _make(tls: Tls) -> ssl.SSLContext:
+def _create_context(tls: Tls) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # verifies the chain and the host name
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1"])
     if tls.ca_file is None:
         context.load_default_certs(ssl.Purpose.SERVER_AUTH)
-        if not context.cert_store_stats()["x509_ca"] and not _has_folder_of_authorities():
+        if not context.cert_store_stats()["x509_ca"] and not _has_ca_directory():
             raise NoAuthorities
     else:
         context.load_verify_locations(cafile=tls.ca_file)
@@ -120,14 +122,14 @@ def unusable(tls: Tls) -> tuple[str, str] | None:
             if path is not None and b"-----BEGIN " not in Path(path).read_bytes():
                 return setting, "not_pem"
         except OSError as exc:
-            return setting, _code(exc)
-    for setting, part in (("ca_file", Tls(tls.ca_file)), ("client_cert_file", tls)):
+            return setting, _error_code(exc)
+    for setting, partial_tls in (("ca_file", Tls(tls.ca_file)), ("client_cert_file", tls)):
         try:
-            _make(part)
+            _create_context(partial_tls)
         except NoAuthorities:
             return None
         except OSError as exc:
-            return setting, _code(exc)
+            return setting, _error_code(exc)
     return None
 
 
@@ -135,9 +137,9 @@ def key_material_failure(exc: OSError, tls: Tls) -> TransportFailure:
     """Build the failure for a request whose local TLS files are unusable."""
     if isinstance(exc, NoAuthorities):
         return TransportFailure(Phase.TLS, Fault.OURS, sent=False, detail=NO_AUTHORITIES)
-    code = "_".join(unusable(tls) or (_code(exc),))
+    code = "_".join(unusable(tls) or (_error_code(exc),))
     return TransportFailure(Phase.TLS, Fault.OURS, sent=False, detail=f"key_material_{code}"[:60])
 
 
-def _code(exc: OSError) -> str:
+def _error_code(exc: OSError) -> str:
     return tls_code(exc)[1] if isinstance(exc, ssl.SSLError) else type(exc).__name__

@@ -33,7 +33,7 @@ from redrive.ledger.tx import Tx
 _OPTIONS: Final = ("policy", "timeout", "unknown", "idempotent", "isolate", "store_error_message")
 _DEFAULT_POLICY: Final = Policy(max_attempts=5, factor=1, cap="1s")
 """Django does not retry tasks, so a failure is final. The attempts are for tasks that lose their worker or database."""
-_registering: Final = threading.Lock()
+_registration_lock: Final = threading.Lock()
 
 
 class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
@@ -74,16 +74,16 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
     def enqueue(self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]) -> TaskResult:
         """Enqueue a task, in the current transaction if there is one."""
         self.validate_task(task)
-        call, at = TaskCall.of(task, args, kwargs), task.run_after
-        if at is not None and timezone.is_naive(at):
-            at = timezone.make_aware(at, timezone.get_default_timezone())
+        call, run_at = TaskCall.of(task, args, kwargs), task.run_after
+        if run_at is not None and timezone.is_naive(run_at):
+            run_at = timezone.make_aware(run_at, timezone.get_default_timezone())
         job = app.enqueue(
             self._handler_for(task.queue_name),
             dict(vars(call)),
             key=f"{task.name}:{secrets.token_urlsafe(16)}",  # lists of deliveries show the key
             scope=call.task[-MAX_NAME:],
-            priority=_level(task.priority),
-            at=at,
+            priority=_priority_level(task.priority),
+            at=run_at,
         )
         result = task_result(task, call, job.delivery_id)
         task_enqueued.send_robust(type(self), task_result=result)
@@ -93,12 +93,12 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
         """Return a job's current result, or raise ``TaskResultDoesNotExist``."""
         discover_tasks()
         try:
-            history, call = self._read(str(result_id))
+            history, call = self._read_job(str(result_id))
             return task_result(call.resolve(self.alias), call, history.view.id, history)
         except (NotFound, InvalidInput, UnknownHandler) as exc:
             raise TaskResultDoesNotExist(result_id) from exc
 
-    def _read(self, delivery_id: str) -> tuple[TaskHistory, TaskCall]:
+    def _read_job(self, delivery_id: str) -> tuple[TaskHistory, TaskCall]:
         def query(tx: Tx, now: int = 0) -> tuple[TaskHistory, TaskCall]:
             history = read_history(tx, delivery_id)
             if history.view.handler not in self._handlers:
@@ -113,13 +113,13 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
         return app.ledger.run_in(connection, query)  # the job may not be committed yet
 
 
-def _level(priority: int) -> int:
+def _priority_level(priority: int) -> int:
     """Map Django's priority, from 100 down to -100, to a level from 0 to 3."""
     return sum(priority < lowest for lowest in (50, 1, 0))
 
 
 def _register(name: str, handler: QueueHandler) -> None:
-    with _registering:
+    with _registration_lock:
         existing = app.job_handlers.get(name)
         if existing is not None and isinstance(existing.function, QueueHandler):
             if existing.function == handler:

@@ -46,7 +46,7 @@ class TaskCall:
     def parse(cls, payload: object) -> Self:
         """Read a payload, or raise :class:`PayloadInvalid`."""
         if isinstance(payload, dict) and isinstance(payload.get("task"), str):
-            call = cls(**{each.name: payload[each.name] for each in fields(cls) if each.name in payload})
+            call = cls(**{spec.name: payload[spec.name] for spec in fields(cls) if spec.name in payload})
             if isinstance(call.args, list) and isinstance(call.kwargs, dict):
                 return call
         raise PayloadInvalid('the payload must have the form {"task": "module.function", "args": [], "kwargs": {}}')

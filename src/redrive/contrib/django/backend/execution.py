@@ -26,7 +26,7 @@ from redrive.worker.context import Context
 from redrive.worker.error_details import InvalidArguments
 from redrive.worker.outcomes import instead_of_result
 
-_LOOKUPS: Final = 20
+_MAX_LOOKUPS: Final = 20
 _LOOKUP_INTERVAL: Final = "30s"
 """An unknown task is postponed before it is dead-lettered, because a deployment may be replacing the workers."""
 _INTERRUPTIONS: Final[Mapping[str, str]] = {
@@ -46,39 +46,39 @@ class QueueHandler:
 
     def __call__(self, context: Context, payload: object) -> object:
         deadline = time.monotonic() + (app.job_handlers[context.handler].timeout_s or math.inf)
-        result = self._load(context, payload)
+        result = self._load_task(context, payload)
         task_started.send_robust(self.sender, task_result=result)
-        first = [TaskContext(task_result=result)] if result.task.takes_context else []
+        context_args = [TaskContext(task_result=result)] if result.task.takes_context else []
         try:
-            value = result.task.func(*first, *result.args, **result.kwargs)
+            value = result.task.func(*context_args, *result.args, **result.kwargs)
         except NoOp:
-            self._succeeded(result, None, deadline)
+            self._signal_success(result, None, deadline)
             raise
         if inspect.isawaitable(value):
             return self._finish_async(result, value, deadline)
-        self._succeeded(result, value, deadline)
+        self._signal_success(result, value, deadline)
         return value
 
-    async def _finish_async(self, result: TaskResult, pending: Awaitable[object], deadline: float) -> object:
+    async def _finish_async(self, result: TaskResult, awaitable: Awaitable[object], deadline: float) -> object:
         try:
-            value = await pending
+            value = await awaitable
         except NoOp:
-            await sync_to_async(self._succeeded)(result, None, deadline)
+            await sync_to_async(self._signal_success)(result, None, deadline)
             raise
         except asyncio.CancelledError as exc:
-            if (running := asyncio.current_task()) is not None and running.cancelling():
+            if (current_task := asyncio.current_task()) is not None and current_task.cancelling():
                 raise
             return exc  # the task raised it, so report it like any other exception
-        await sync_to_async(self._succeeded)(result, value, deadline)
+        await sync_to_async(self._signal_success)(result, value, deadline)
         return value
 
-    def _load(self, context: Context, payload: object) -> TaskResult:
+    def _load_task(self, context: Context, payload: object) -> TaskResult:
         try:
             call = TaskCall.parse(payload)
             task = call.resolve(self.alias)
             history = app.ledger.peek_sync(lambda tx: read_history(tx, context.delivery_id))
         except (LedgerError, PayloadInvalid, UnknownHandler) as exc:
-            if isinstance(exc, LedgerError) or (isinstance(exc, UnknownHandler) and context.fence <= _LOOKUPS):
+            if isinstance(exc, LedgerError) or (isinstance(exc, UnknownHandler) and context.fence <= _MAX_LOOKUPS):
                 _log.warning("%s: postponed by %s: %s", context.delivery_id, _LOOKUP_INTERVAL, exc.message)
                 raise Snooze(_LOOKUP_INTERVAL) from None
             raise InvalidArguments(Category.PAYLOAD_INVALID, exc.message) from None
@@ -92,7 +92,7 @@ class QueueHandler:
             )
         return task_result(task, call, context.delivery_id, history)
 
-    def _succeeded(self, result: TaskResult, value: object, deadline: float) -> None:
+    def _signal_success(self, result: TaskResult, value: object, deadline: float) -> None:
         """Send ``task_finished``, unless the worker will record the attempt as failed."""
         if time.monotonic() >= deadline or instead_of_result(value) is not None:
             return
@@ -100,5 +100,5 @@ class QueueHandler:
             value = plain(value)
         except Exception:  # the task has succeeded regardless
             value = unavailable("it is not JSON-serializable")
-        finished = replace(result, status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
-        task_finished.send_robust(self.sender, task_result=with_value(finished, value))
+        final_result = replace(result, status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
+        task_finished.send_robust(self.sender, task_result=with_value(final_result, value))

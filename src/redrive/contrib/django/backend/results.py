@@ -60,16 +60,20 @@ def read_history(tx: Tx, delivery_id: str) -> TaskHistory:
     seq = timeline.find(tx, delivery_id)
     view = timeline.show(tx, seq)
     is_first_attempt = view.disposition == "leased" and view.fence == 1
-    attempts = [] if is_first_attempt else [one for one in timeline.attempts(tx, seq) if "snoozed" not in one.flags]
+    attempts = (
+        []
+        if is_first_attempt
+        else [attempt for attempt in timeline.attempts(tx, seq) if "snoozed" not in attempt.flags]
+    )
     status, finished_at, value = _STATUS[view.disposition], None, None
     if status == TaskResultStatus.SUCCESSFUL:
         result = read_result(tx, delivery_id)
         value = result.value if result.omitted is None else unavailable(result.omitted)
         finished_at = attempts[-1].ended_at if attempts else view.first_queued_at
     elif status == TaskResultStatus.FAILED:
-        ends = [row[6] for row in tx.rows(sql("dead_letters"), (seq,))]
-        ends += [row[1] for row in tx.rows(sql("transitions"), (seq,)) if row[2] == "cancelled"]
-        finished_at = max([view.first_queued_at, *ends, *(one.ended_at for one in attempts)])
+        end_times = [row[6] for row in tx.rows(sql("dead_letters"), (seq,))]
+        end_times += [row[1] for row in tx.rows(sql("transitions"), (seq,)) if row[2] == "cancelled"]
+        finished_at = max([view.first_queued_at, *end_times, *(attempt.ended_at for attempt in attempts)])
     return TaskHistory(view, attempts, finished_at, value)
 
 
@@ -95,10 +99,10 @@ def task_result(task: Task, call: TaskCall, delivery_id: str, history: TaskHisto
         task=task,
         id=delivery_id,
         status=_STATUS[history.view.disposition] if history else TaskResultStatus.READY,
-        enqueued_at=_datetime(history.view.first_queued_at) if history else timezone.now(),
-        started_at=_datetime(starts[0][0]) if starts else None,
-        last_attempted_at=_datetime(starts[-1][0]) if starts else None,
-        finished_at=_datetime(history.finished_at) if history and history.finished_at else None,
+        enqueued_at=_to_datetime(history.view.first_queued_at) if history else timezone.now(),
+        started_at=_to_datetime(starts[0][0]) if starts else None,
+        last_attempted_at=_to_datetime(starts[-1][0]) if starts else None,
+        finished_at=_to_datetime(history.finished_at) if history and history.finished_at else None,
         args=call.args,
         kwargs=call.kwargs,
         backend=task.backend,
@@ -114,33 +118,33 @@ def with_value(result: TaskResult, value: object) -> TaskResult:
     return result
 
 
-def _datetime(us: int) -> datetime:
+def _to_datetime(us: int) -> datetime:
     moment = _EPOCH + timedelta(microseconds=us)
     return moment if settings.USE_TZ else timezone.make_naive(moment, timezone.get_default_timezone())
 
 
 def _errors(history: TaskHistory) -> list[TaskError]:
-    errors = [_attempt_error(one) for one in history.attempts if one.outcome not in ("delivered", "no_op")]
+    errors = [_attempt_error(attempt) for attempt in history.attempts if attempt.outcome not in ("delivered", "no_op")]
     if history.view.disposition == "cancelled":
-        errors.append(_error(_path(JobCancelled), "the job was cancelled"))
+        errors.append(_task_error(_class_path(JobCancelled), "the job was cancelled"))
     elif history.view.disposition == "dead" and not errors:
-        errors.append(_error(_path(JobFailed), "the job was dead-lettered before it ran"))
+        errors.append(_task_error(_class_path(JobFailed), "the job was dead-lettered before it ran"))
     return errors
 
 
 def _attempt_error(attempt: AttemptView) -> TaskError:
     if attempt.error is None:
-        kind = TimeoutError if attempt.category == Category.HANDLER_TIMEOUT else JobFailed
-        return _error(_path(kind), attempt.message or attempt.category, attempt.location)
+        error_class = TimeoutError if attempt.category == Category.HANDLER_TIMEOUT else JobFailed
+        return _task_error(_class_path(error_class), attempt.message or attempt.category, attempt.location)
     path = attempt.error if "." in attempt.error else f"builtins.{attempt.error}"
-    return _error(path, attempt.message, attempt.location)
+    return _task_error(path, attempt.message, attempt.location)
 
 
-def _path(kind: type[BaseException]) -> str:
-    return f"{kind.__module__}.{kind.__qualname__}"
+def _class_path(error_class: type[BaseException]) -> str:
+    return f"{error_class.__module__}.{error_class.__qualname__}"
 
 
-def _error(path: str, message: str | None, location: str | None = None) -> TaskError:
-    where = f"Traceback (innermost application frame):\n  {location}\n" if location else ""
+def _task_error(path: str, message: str | None, location: str | None = None) -> TaskError:
+    traceback_text = f"Traceback (innermost application frame):\n  {location}\n" if location else ""
     summary = path.removeprefix("builtins.") + (f": {message}" if message else "")
-    return TaskError(exception_class_path=path, traceback=f"{where}{summary}\n")
+    return TaskError(exception_class_path=path, traceback=f"{traceback_text}{summary}\n")

@@ -26,10 +26,10 @@ class Command(BaseCommand):  # type: ignore[misc]
 
     def run_from_argv(self, argv: Sequence[str]) -> None:
         """Bypass Django's parser, whose ``-v``, ``--help`` and ``--version`` conflict with redrive's."""
-        applied = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
-        applied.add_argument("--settings")
-        applied.add_argument("--pythonpath")
-        _run(applied.parse_known_args(argv[2:])[1])
+        django_parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
+        django_parser.add_argument("--settings")
+        django_parser.add_argument("--pythonpath")
+        _run(django_parser.parse_known_args(argv[2:])[1])
 
     def handle(self, *args: str, **options: Any) -> None:
         """Run a command for ``call_command``, raising ``CommandError`` instead of exiting."""
