@@ -130,7 +130,8 @@ def measure(name: str, url: str, events: int, database: int | None = None) -> bo
     cpu = f"{api_cpu:.0f} us of CPU each" + (f", and {database_cpu:.0f} of PostgreSQL" if database else "")
     status_summary = ", ".join(f"{count:,} x {status}" for status, count in sorted(statuses.items()))
     print(
-        f"{name:<12}{rate:>8,.0f} events/s, {cpu}, at a load of {load:.1f}; {CLIENTS} clients at once: {status_summary}, ",
+        f"{name:<12}{rate:>8,.0f} events/s, {cpu}, at a load of {load:.1f}; "
+        f"{CLIENTS} clients at once: {status_summary}, ",
         end="",
     )
     print(

@@ -105,7 +105,8 @@ def recovered(pid: int, elapsed_s: float) -> None:
     step(
         "Recover",
         (
-            f"Worker {pid} took over and finished in {elapsed_s:.1f} s. It ran retries as they became due and picked up "
+            f"Worker {pid} took over and finished in {elapsed_s:.1f} s. "
+            "It ran retries as they became due and picked up "
             "the killed worker's deliveries when their leases expired. No attempt count was reset."
         ),
     )

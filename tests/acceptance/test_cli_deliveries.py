@@ -274,7 +274,8 @@ def test_timeline_explains_finished_deliveries(folder: Path, local_receiver: Rec
         ),
         (
             jobs["permanent"],
-            rf"dead: permanent after 1 of 3 .*, last policy at shop.py:\d+ .* work {stamp} \| {replay_hint}; {job_note}",
+            r"dead: permanent after 1 of 3 .*, "
+            rf"last policy at shop.py:\d+ .* work {stamp} \| {replay_hint}; {job_note}",
         ),
         (jobs["fine"], rf"delivered at attempt 1 of 3, by handler work {stamp} \| no action.*"),
         (jobs["no_op"], rf"no_op: there was nothing to do at attempt 1 of 3, .* {stamp} \| no action.*"),

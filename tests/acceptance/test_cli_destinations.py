@@ -212,7 +212,7 @@ def test_forbidden_address_hint_lists_every_required_setting(folder: Path) -> No
         ["--max-attempts", "3", "--jitter", "full", "--base", TOKEN],
     ],
 )
-@pytest.mark.full_except("more0")
+@pytest.mark.full_except("flags0")
 def test_literal_secret_is_rejected_and_never_echoed(folder: Path, flags: list[str]) -> None:
     ok("destination", "add", "there", "https://example.com/")
     for subcommand in (["add", "orders", "https://example.com/"], ["change", "there"], ["rotate-secret", "there"]):

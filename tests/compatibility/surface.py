@@ -104,9 +104,9 @@ def library(
 ) -> str:
     """These (module, name) and every class that their users hand in or get back, which they import from its own module.
 
-    A class is shown with its constructor if users call it: those ``called_names``, and what a function takes. Classes and
-    inherited members from outside ``package`` are left out, and so are classes in ``internal`` modules that are not
-    among the imports.
+    A class is shown with its constructor if users call it: those ``called_names``, and what a function takes.
+    Classes and inherited members from outside ``package`` are left out, and so are classes in ``internal`` modules
+    that are not among the imports.
     """
     imported = [(name, getattr(__import__(module, fromlist=[name]), name)) for module, name in imports]
     objects = dict(imported)

@@ -101,7 +101,7 @@ def test_failed_and_retried_attempts_are_logged_up_to_a_limit(caplog: pytest.Log
 def test_attempts_are_not_formatted_when_logging_is_disabled(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(OutcomeWriter, "_notify_listeners", lambda self, batch: pytest.fail("it cost something"))
+    monkeypatch.setattr(OutcomeWriter, "_count_and_log", lambda self, batch: pytest.fail("it cost something"))
     with caplog.at_level(logging.WARNING, "redrive.worker.attempts"):
         assert logged_messages([closing(1)._replace(attempt=2)], caplog) == []
 

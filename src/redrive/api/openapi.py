@@ -64,7 +64,10 @@ def _build_operation(route: ApiRoute, shapes: RequestSchemas, responses: Respons
         parameters.append(_build_parameter("If-Match", "header", schema, route.name, required=False))
     _, _, details = (inspect.getdoc(route.act) or "").partition("\n\n")
     full_scopes = [*(() if route.of_tenants else ("tenants",)), *(() if route.of_events else ("event types",))]
-    access_note = f"Requires the {route.role.label} role{' and access to all ' if full_scopes else ''}{' and '.join(full_scopes)}."
+    access_note = (
+        f"Requires the {route.role.label} role{' and access to all ' if full_scopes else ''}"
+        f"{' and '.join(full_scopes)}."
+    )
     body = {}
     if body_fields:
         required = [name for name in request_fields.required if name in body_fields]

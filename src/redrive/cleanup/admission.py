@@ -251,7 +251,7 @@ def _unqueued_partitions(db: Connection, sweep: Any) -> list[SweepPartition]:
 
 
 def _store_next_partitions(db: Connection, rows: Rows, sweep: Any, now: int, tenant_limit: int) -> list[SweepPartition]:
-    """Store and return the partitions of up to ``tenant_limit`` more tenants. If none remain, mark the sweep fully enqueued."""
+    """Store and return the partitions of up to ``tenant_limit`` more tenants, and record when none remain."""
     update_sweep = sa.update(SWEEP).where(SWEEP.c.sweep == sweep.sweep)
     scopes, cursor = list[Scope](), None
     if sweep.listed != DIVIDED:

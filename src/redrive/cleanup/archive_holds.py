@@ -177,7 +177,7 @@ def _sources(node: Node, archived: sa.FromClause) -> Iterator[tuple[Protection, 
         yield protection, sa.true()
     for owner in node.owners:
         for link in owner.path[0].links if len(owner.path) == 1 else ():
-            referring = {referred: own for own, referred in link.pairs}
+            referring = {referred: column for column, referred in link.pairs}
             for protection in owner.protections:
                 if protection.names and set(protection.names) <= set(referring):
                     names = tuple(referring[name] for name in protection.names)

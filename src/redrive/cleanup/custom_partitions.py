@@ -52,7 +52,8 @@ def _parse_bounds(partition: object) -> dict[str, Any]:
     """Validate one yielded partition and convert it to bounds."""
     if not isinstance(partition, Mapping) or not {"key", "tenant"} <= set(partition) <= _PARTITION_KEYS:
         raise InvalidInput(
-            f"divide yielded {_describe_shape(partition)}; a partition has a key and a tenant, and may have since and until",
+            f"divide yielded {_describe_shape(partition)}; "
+            "a partition has a key and a tenant, and may have since and until",
             param="divide",
             hint='for example, yield {"key": "2024", "tenant": "acme"}',
         )

@@ -58,7 +58,10 @@ def _child_link(
         raise _mismatch_error(link, to_parent)
     for partitioned_table in catalog.partition_of(parent):
         if not catalog.is_unique(partitioned_table, key):
-            message = f"{parent}.{', '.join(key)} is not unique across {partitioned_table}: children of other rows would be deleted"
+            message = (
+                f"{parent}.{', '.join(key)} is not unique across {partitioned_table}: "
+                "children of other rows would be deleted"
+            )
             raise ConfigError(message, param="children", hint=f'use table = "{partitioned_table}"')
     for fk in to_parent:
         if set(link.pairs) <= fk.pairs:  # a NULL in any of its other columns disables the foreign key
@@ -95,7 +98,10 @@ def _check_polymorphic(catalog: SchemaCatalog, link: TableLink) -> None:
     for column in () if where == "true" else link.columns:
         if (type_column := catalog.type_column(link.table, column)) and type_column.lower() not in where:
             message = f"{link.table}.{column} looks polymorphic: rows with any {type_column} would be deleted"
-            hint = f"""add where = "{type_column} = '...'" to the child, or where = "true" if all rows refer to {link.parent}"""
+            hint = (
+                f"""add where = "{type_column} = '...'" to the child, """
+                f"""or where = "true" if all rows refer to {link.parent}"""
+            )
             raise ConfigError(message, param="children", hint=hint)
 
 

@@ -90,8 +90,8 @@ def _read_policy(name: str, table: object) -> RetentionPolicy:
         if option not in read:
             raise InvalidInput(f"{option} is missing", param=option, hint=hint)
     sources = read.pop("holds")
-    first = next((one for one in sources if isinstance(one, Holds)), None)
-    extra = tuple(one for one in sources if one is not first)
+    first = next((source for source in sources if isinstance(source, Holds)), None)
+    extra = tuple(source for source in sources if source is not first)
     durations = {f"{option}_us": read.pop(option, None) for option in ("keep", "archive", "max_age")}
     policy = RetentionPolicy(name, holds=first, extra_holds=extra, **durations, **read)
     _check_combination(policy)

@@ -74,14 +74,14 @@ def remove(
 def _remove(
     db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str, sweep: str
 ) -> RemovedRows:
-    asked = db.execute(*first_statement(db, rows, policy, scope, size, secret))
+    result = db.execute(*first_statement(db, rows, policy, scope, size, secret))
     if rows.graph.single_statement and not tables_for(policy):
-        chosen, last, count, ids, due = asked.one()
-        return RemovedRows(chosen, last, count, ids or "", due=due)
-    found = asked.all()
-    if not found:
+        selected_count, last, count, ids, due = result.one()
+        return RemovedRows(selected_count, last, count, ids or "", due=due)
+    positions = result.all()
+    if not positions:
         return RemovedRows(0, None, 0, "")
-    keys, children = [key_of(place[1:]) for place in found], 0
+    keys, children = [key_of(place[1:]) for place in positions], 0
     if rows.graph.is_postgres and not rows.graph.single_statement:
         for lock in rows.locks:
             acquire(db, lock, rows.parameters(scope, keys))
@@ -99,7 +99,7 @@ def _remove(
         if not policy.deletes and keys:
             restored = set(_fetch_keys(db, rows.there(scope, keys=keys)))  # by one of the application's triggers
             keys = [key for key in keys if key not in restored]
-    return RemovedRows(len(found), list(found[-1]), len(keys), keyed_digest(secret, keys), children)
+    return RemovedRows(len(positions), list(positions[-1]), len(keys), keyed_digest(secret, keys), children)
 
 
 def _remove_with_children(

@@ -52,6 +52,6 @@ def tenant_sql(path: TenantPath) -> str:
     aliases = ["archived", *(f"live{depth}" for depth in range(len(path.links)))]
     value = f"{aliases[-1]}.{identifier(path.column)}"
     for link, child, parent in reversed(list(zip(path.links, aliases, aliases[1:], strict=False))):
-        test = " AND ".join(f"{parent}.{identifier(to)} = {child}.{identifier(own)}" for own, to in link.pairs)
+        test = " AND ".join(f"{parent}.{identifier(to)} = {child}.{identifier(column)}" for column, to in link.pairs)
         value = compose("live_value", value=value, table=escaped(quoted(link.parent)), alias=parent, test=test)
     return value

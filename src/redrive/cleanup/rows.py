@@ -233,9 +233,9 @@ class Rows:
 
     def as_counts(self, outcomes: Iterable[Sequence[int]]) -> ExpiredRowCounts:
         """Interpret the result of :meth:`outcomes`."""
-        found = {row[0]: row[1] for row in outcomes}
-        free, held, blocked = found.pop(_FREE, 0), found.pop(_HELD, 0), Counter[str]()
-        for number, count in sorted(found.items()):
+        counts_by_outcome = {row[0]: row[1] for row in outcomes}
+        free, held, blocked = counts_by_outcome.pop(_FREE, 0), counts_by_outcome.pop(_HELD, 0), Counter[str]()
+        for number, count in sorted(counts_by_outcome.items()):
             blocked[self.conditions.blocked[number][0]] += count
         return ExpiredRowCounts(free, held, dict(blocked))
 

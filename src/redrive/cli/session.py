@@ -82,7 +82,8 @@ class CliSession:
             other_tenant := next((name for name in tenants() if name not in ("", selected)), None)
         ):
             raise Conflict(
-                f"{action} covers all tenants, including {other_tenant!r}, but {self.settings.origin('tenant')} selects "
+                f"{action} covers all tenants, including {other_tenant!r}, "
+                f"but {self.settings.origin('tenant')} selects "
                 f"tenant {selected!r}",
                 param="tenant",
                 hint="nothing was changed; to proceed, pass --all-tenants",
@@ -257,7 +258,8 @@ def _reconcile(settings: Settings, app: Redrive) -> Settings:
         configured = getattr(settings, setting)
         if settings.is_set(setting) and not is_same(configured, app_value):
             raise ConfigError(
-                f"{settings.origin(setting)} sets {setting} {display(configured)}, but {name} uses {display(app_value)}",
+                f"{settings.origin(setting)} sets {setting} {display(configured)}, "
+                f"but {name} uses {display(app_value)}",
                 param=setting,
                 hint=f"pass the same {setting} to Redrive(), or set REDRIVE_{setting.upper()}, which both read",
             )

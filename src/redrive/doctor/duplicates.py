@@ -48,7 +48,10 @@ def doubled(
         ]
         if len(second_producers) >= MANY and _is_large_share(len(second_producers), jobs):
             names = [name for name, _ in Counter(map(_strip_pid, second_producers)).most_common()]
-            evidence = f"{len(second_producers):,} of {len(jobs):,} were enqueued twice at once, the second time by {some(names)}"
+            evidence = (
+                f"{len(second_producers):,} of {len(jobs):,} were enqueued twice at once, "
+                f"the second time by {some(names)}"
+            )
             yield DuplicateEnqueue(destination, len(second_producers), DoctorFinding(Rule.TWO_PRODUCERS, evidence))
         pairs = sorted(_duplicate_pairs(jobs))
         if len(pairs) >= _MIN_PAIRS and _is_large_share(2 * len(pairs), jobs):

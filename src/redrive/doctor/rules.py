@@ -116,7 +116,10 @@ def _check_several_ids(delivery: LoggedDelivery) -> str | None:
     varying_part = difference(dated_ids)
     difference_text = f", which differ in {varying_part}" if varying_part else ""
     quantifier = "what looks like one" if delivery.inferred else "one"
-    return f"{len(new_budgets):,} IDs for {quantifier} event and destination{difference_text}: {some([name for name, _ in dated_ids])}"
+    return (
+        f"{len(new_budgets):,} IDs for {quantifier} event and destination{difference_text}: "
+        f"{some([name for name, _ in dated_ids])}"
+    )
 
 
 def _check_count_reset(delivery: LoggedDelivery) -> str | None:
@@ -201,7 +204,10 @@ def findings_of_destinations(
             if (allowed := delivery.budgets[-1].allowed) and 2 < allowed <= delivery.budgets[-1].attempts
         ]
         if len(last_attempt_successes) >= MANY and 2 * len(last_attempt_successes) >= len(recovered):
-            evidence = f"{len(last_attempt_successes):,} of {len(recovered):,} retried deliveries succeeded on the last attempt allowed"
+            evidence = (
+                f"{len(last_attempt_successes):,} of {len(recovered):,} retried "
+                "deliveries succeeded on the last attempt allowed"
+            )
             yield last_attempt_successes, DoctorFinding(Rule.ONLY_JUST, evidence)
     yield from _find_duplicate_schedulers(deliveries)
 

@@ -65,9 +65,9 @@ def _reusable_encoder() -> Callable[[object, int], Iterable[str]]:
     """Return ``_ENCODER`` as a function for values without cycles. ``encode`` would build a new C encoder per call."""
     if (make_encoder := getattr(json.encoder, "c_make_encoder", None)) is not None:
         with contextlib.suppress(TypeError):  # it is undocumented, so its parameters may change
-            return make_encoder(
+            return make_encoder(  # type: ignore[no-any-return]
                 None, _ENCODER.default, json.encoder.encode_basestring, None, ":", ",", True, False, False
-            )  # type: ignore[no-any-return]
+            )
     return lambda value, level: (_ENCODER.encode(value),)
 
 
@@ -76,7 +76,7 @@ _SCALARS = frozenset((str, int, float, bool, type(None)))
 
 
 def _is_plain(value: object, depth: int) -> bool:
-    """Return whether the value has only plain JSON types and string keys within ``depth``, and can skip ``_validate_value``."""
+    """Return whether the value has only plain JSON types and string keys within ``depth``."""
     kind = type(value)
     if kind in _SCALARS:
         return True

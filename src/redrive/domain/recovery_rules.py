@@ -114,7 +114,10 @@ class RecoveryRules:
         extra_rules = f"; proof for {', '.join(sorted(self.proof_for))}" if self.proof_for else ""
         if self.approve_discard_over is not None:
             extra_rules += f"; approval to discard more than {self.approve_discard_over:,}"
-        return f"{threshold_text} without approval; at most {roles}{extra_rules}; plans are good for {self.good_for // MINUTE} min"
+        return (
+            f"{threshold_text} without approval; at most {roles}{extra_rules}; "
+            f"plans are good for {self.good_for // MINUTE} min"
+        )
 
     def tightened_by(self, other: RecoveryRules) -> RecoveryRules:
         """Return the stricter value of each rule."""

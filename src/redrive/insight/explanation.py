@@ -208,7 +208,10 @@ def _describe_effect(details: ExplanationInput) -> str:
         note = "" if details.view.ambiguity is None else f" ({AMBIGUITY_TEXT[details.view.ambiguity]})"
         if is_webhook:
             return f"{summary}: check with the receiver, or rely on its deduplication by webhook-id{note}"
-        return f"{summary}: check what handler {details.view.handler} did, or rely on its deduplication by delivery ID{note}"
+        return (
+            f"{summary}: check what handler {details.view.handler} did, "
+            f"or rely on its deduplication by delivery ID{note}"
+        )
     if details.view.disposition == "leased":
         return "the running attempt may take effect"
     if is_webhook or not details.attempts:
@@ -242,7 +245,10 @@ def _explain_waiting(details: ExplanationInput) -> Explanation:
         next_attempt, due_time = f"Attempt {view.attempt + 1} of {view.max_attempts}", utc(view.available_at)
         summary = f"{next_attempt} is scheduled for {due_time}"
         if last_attempt is not None:
-            summary = f"{next_attempt} starts at {due_time}, because {details.target} {said(last_attempt.category, last_attempt.status)}"
+            summary = (
+                f"{next_attempt} starts at {due_time}, "
+                f"because {details.target} {said(last_attempt.category, last_attempt.status)}"
+            )
         steps.append(
             f"it becomes a dead letter if it runs out of attempts or is not delivered by {utc(view.deadline_at)}"
         )

@@ -358,8 +358,8 @@ class _Snapshot:
     ) -> tuple[HealthLevel, int | None, int | None, str | None]:
         """Return a destination's health state, its start and end times, and its reason.
 
-        ``has_recovered`` means that a test succeeded. Earlier failures are then ignored, as is an open circuit breaker, which
-        the next delivery will close.
+        ``has_recovered`` means that a test succeeded. Earlier failures are then ignored, as is an open
+        circuit breaker, which the next delivery will close.
         """
         if self.tenant is not None and row is None:  # possibly shared with other tenants, so hide its health
             return HealthLevel.WORKS, None, None, None

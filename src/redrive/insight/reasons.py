@@ -120,7 +120,10 @@ def _blockers(tx: Tx, now: int, view: GateView, names: ScopeFormatter) -> list[_
     if view.full:
         (oldest_at,) = tx.rows(sql("why_places"), (int(gate.kind), gate.name, now))[0]
         since = "" if oldest_at is None else f", the oldest since {at(oldest_at, now)}"
-        text = f"waiting for the concurrency limit of {scope_name}: {view.in_use} of {view.concurrency} attempts running{since}"
+        text = (
+            f"waiting for the concurrency limit of {scope_name}: "
+            f"{view.in_use} of {view.concurrency} attempts running{since}"
+        )
         blockers.append(_RankedReason(now + _SOON_US, 7, StateReason("concurrency", text, oldest_at)))
     return blockers
 
@@ -216,7 +219,10 @@ def _disabled_reason(tx: Tx, now: int, view: DeliveryView) -> StateReason | None
     since_text = "" if since is None else f" since {at(since, now)}"
     detail = f" ({disabled_reason})" if disabled_reason else ""
     trial_text = "" if probe_at is None else f"; next trial delivery {at(probe_at, now)}"
-    text = f"destination {name} is disabled{since_text}{detail}{trial_text}; enable it with redrive destination enable {name}"
+    text = (
+        f"destination {name} is disabled{since_text}{detail}{trial_text}; "
+        f"enable it with redrive destination enable {name}"
+    )
     text += f" --tenant {shlex.quote(tenant)}"
     return StateReason("disabled", text, since, probe_at, str(Gate(GateKind.DESTINATION, view.destination)))
 
@@ -264,7 +270,10 @@ def _next_attempt_reason(tx: Tx, now: int, seq: int, view: DeliveryView) -> Stat
     retry_after_text = (
         "" if last_attempt.retry_after_us is None else f", Retry-After {span(last_attempt.retry_after_us)}"
     )
-    text = f"next attempt {at(view.available_at, now)} ({attempt_text}, {jitter_text}{last_attempt.category}{status}{retry_after_text})"
+    text = (
+        f"next attempt {at(view.available_at, now)} ({attempt_text}, "
+        f"{jitter_text}{last_attempt.category}{status}{retry_after_text})"
+    )
     if last_attempt.category == Category.CREDENTIAL_REFUSED:
         text += f"; {refused(tx, view.destination)}"
     return StateReason("retry", text, last_attempt.ended_at, view.available_at)
@@ -282,13 +291,19 @@ def _queued_reason(tx: Tx, now: int, seq: int, view: DeliveryView, names: ScopeF
     due_tenants = [row for row in tx.rows(sql("figures_shares"), (route, int(lane), _MAX_TENANTS)) if row[2] <= now]
     destination_text = f" for {names.destination(view.destination)}" if view.destination else ""
     if ahead_count:
-        count_text = f"{min(ahead_count, _MAX_AHEAD):,}{'+' if ahead_count > _MAX_AHEAD else ''} other{'' if ahead_count == 1 else 's'}"
+        count_text = (
+            f"{min(ahead_count, _MAX_AHEAD):,}{'+' if ahead_count > _MAX_AHEAD else ''} "
+            f"other{'' if ahead_count == 1 else 's'}"
+        )
         text = f"{since} and queued behind {count_text} of tenant {view.tenant}{destination_text}"
     else:
         text = f"{since} and first in the queue of tenant {view.tenant}{destination_text}"
     other_tenants = len(due_tenants) - 1
     if other_tenants > 0:
-        count_text = f"{other_tenants:,}{'+' if len(due_tenants) >= _MAX_TENANTS else ''} other tenant{'' if other_tenants == 1 else 's'}"
+        count_text = (
+            f"{other_tenants:,}{'+' if len(due_tenants) >= _MAX_TENANTS else ''} "
+            f"other tenant{'' if other_tenants == 1 else 's'}"
+        )
         text += f", sharing workers with {count_text}"
     running, *_ = tx.rows(sql("leases"), (now,))[0]
     slots = sum(row[1] for row in tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS)))
@@ -304,10 +319,16 @@ def _running_reason(view: DeliveryView, now: int) -> StateReason:
     since, expires_at = view.started_at or now, view.lease_expires_at or now
     worker, attempt_text = view.worker or "a worker", f"attempt {view.attempt} of {view.max_attempts}"
     if expires_at <= now:
-        text = f"its worker {worker} was lost: the lease of {attempt_text} expired {at(expires_at, now)}; a running worker will recover it"
+        text = (
+            f"its worker {worker} was lost: the lease of {attempt_text} expired {at(expires_at, now)}; "
+            "a running worker will recover it"
+        )
         return StateReason("lost", text, since, expires_at)
     cancel_note = "; it will be cancelled unless this attempt succeeds" if view.cancel_requested else ""
-    text = f"running on {worker} since {at(since, now)} ({attempt_text}); its lease expires {at(expires_at, now)}{cancel_note}"
+    text = (
+        f"running on {worker} since {at(since, now)} ({attempt_text}); "
+        f"its lease expires {at(expires_at, now)}{cancel_note}"
+    )
     return StateReason("running", text, since, expires_at)
 
 

@@ -441,7 +441,10 @@ def _group_text(reason: StateReason, kind: WaitCondition, groups: Live, delivery
     """Explain the state of a group of deliveries, using the reason found for its earliest delivery as the example."""
     if kind is WaitCondition.RUNNING:
         return f"nothing is waiting: the oldest running attempt started {at(groups[kind].at, now)}"
-    return f"{'nothing is due: the first' if kind is WaitCondition.LATER else 'the oldest'}, {delivery_id}, {_predicate(reason)}"
+    return (
+        f"{'nothing is due: the first' if kind is WaitCondition.LATER else 'the oldest'}, "
+        f"{delivery_id}, {_predicate(reason)}"
+    )
 
 
 def _secondary_reason(reason: StateReason, delivery_id: str) -> StateReason:

@@ -169,7 +169,8 @@ def refuse_older(workers: Iterable[RunningWorker], release: str, where: str) -> 
         f" and {len(old_workers) - _MAX_NAMED_WORKERS} more" if len(old_workers) > _MAX_NAMED_WORKERS else ""
     )
     raise Conflict(
-        f"ledger {where}: cannot finish migrating while workers older than {release} are running: {worker_list}{overflow_text}",
+        f"ledger {where}: cannot finish migrating while workers older than {release} are running: "
+        f"{worker_list}{overflow_text}",
         param="finish",
         hint="stop or upgrade these workers and try again; --force migrates anyway, which stops them",
     )

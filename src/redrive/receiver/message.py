@@ -169,7 +169,10 @@ def _mismatch_error(
         "v2a",
     }
     if signature_schemes and not signature_schemes & key_schemes:
-        message = f"the signatures are {' and '.join(sorted(signature_schemes))}, and the keys verify {' and '.join(sorted(key_schemes))}"
+        message = (
+            f"the signatures are {' and '.join(sorted(signature_schemes))}, "
+            f"and the keys verify {' and '.join(sorted(key_schemes))}"
+        )
         hint = "a whsec_ secret verifies v1; a whpk_ key verifies v2a with endpoint_id, and v1a without"
         return SignatureInvalid("no_match", message, hint=hint)
     message = "no signature matches: the secret is wrong or the body was altered"

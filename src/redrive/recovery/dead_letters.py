@@ -274,7 +274,8 @@ def _preview(tx: Tx, selection: Selection, actor: str) -> DiscardPreview:
     if selection.deliveries and not numbers_by_seq:
         reason_counts = Counter(reason.value.replace("_", " ") for reason, _ in not_dead(tx, selection, numbers_by_seq))
         raise NotFound(
-            f"no listed delivery is a dead letter: {', '.join(f'{count:,} {label}' for label, count in reason_counts.items())}",
+            "no listed delivery is a dead letter: "
+            f"{', '.join(f'{count:,} {label}' for label, count in reason_counts.items())}",
             param="id",
             hint="to see a delivery's history, run: redrive timeline ID",
         )

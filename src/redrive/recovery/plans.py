@@ -275,7 +275,8 @@ class Plans:
         causes = sorted(self._rules.proof_for & set(preview.causes))
         if causes and (unchanged := preview.without_change(restart_counts=True)):
             raise Conflict(
-                f"no evidence that {', '.join(unchanged)} has changed since these deliveries failed ({', '.join(causes)})",
+                f"no evidence that {', '.join(unchanged)} has changed since "
+                f"these deliveries failed ({', '.join(causes)})",
                 param="selection",
                 hint="change the destination, deploy the handler, or run redrive destination test first",
             )

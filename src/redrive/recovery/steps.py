@@ -148,7 +148,10 @@ def _complete_or_halt(
     elif view.state is ReplayState.RELEASING and fails_too_often(
         since_resume, view.canary, view.halt_percent, watched_imports
     ):
-        reason = f"{since_resume.failed:,} of {since_resume.ended + watched_imports:,} failed again, more than {view.halt_percent}%"
+        reason = (
+            f"{since_resume.failed:,} of {since_resume.ended + watched_imports:,} failed again, "
+            f"more than {view.halt_percent}%"
+        )
         halt(tx, now, view, ENGINE, reason)
 
 

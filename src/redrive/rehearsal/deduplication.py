@@ -66,7 +66,9 @@ def _compare(first: probe.ProbeResult, second: probe.ProbeResult, *, header: str
         and isinstance(second_response, Response)
         and not (first_response.truncated or second_response.truncated)
     ):
-        yield f"the two response bodies are {'identical' if first_response.body == second_response.body else 'different'}"
+        yield (
+            f"the two response bodies are {'identical' if first_response.body == second_response.body else 'different'}"
+        )
     raise Inconclusive(
         "the receiver accepted both requests without reporting a duplicate; "
         f"look for the Webhook-Id in its records, or have it respond to duplicates with {header}: true"

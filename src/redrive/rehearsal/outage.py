@@ -157,7 +157,10 @@ class OutageDrill:
         yield f"{replay.delivered} deliveries kept their original IDs and took effect once each"
         # Measure from the resume, not between requests: a delayed request shortens the gap to the next one.
         offsets = [request.at - self._resumed_at for request in self._replayed_requests()[1:]]
-        yield f"requests arrived {', '.join(f'{offset_s:.2f}' for offset_s in offsets)} s after resuming (limit {self._rate})"
+        yield (
+            f"requests arrived {', '.join(f'{offset_s:.2f}' for offset_s in offsets)} "
+            f"s after resuming (limit {self._rate})"
+        )
         require(
             all(offset >= _TOLERANCE * number / self._rate.per_second for number, offset in enumerate(offsets)),
             f"the replay exceeded its rate limit of {self._rate}",

@@ -67,7 +67,8 @@ def _sections(scenario: Scenario, results: Sequence[SimulationResult]) -> Iterat
     if main_results[0].attempts:
         yield report.chart(
             "Minimum drain time by slots and rate",
-            f"The time that the attempts of the policy {main_results[0].policy} need at maximum throughput, without waiting "
+            f"The time that the attempts of the policy {main_results[0].policy} need at maximum throughput, "
+            "without waiting "
             "for arrivals or backoff. The outlined cell is this scenario.",
             partial(_draw_capacity, scenario, main_results[0]),
             height=2.8 if lowest_rate(scenario) else 1.2,

@@ -122,7 +122,10 @@ class GuaranteeRules:
             if generation == self.latest and self.facts["leased_by"] is not None:
                 starts.append(self.facts["started_at"])
             if len(starts) - _count_postponed(attempts) > max_attempts:
-                yield f"{len(starts) - _count_postponed(attempts)} attempts in generation {generation}, {max_attempts} granted"
+                yield (
+                    f"{len(starts) - _count_postponed(attempts)} attempts in generation {generation}, "
+                    f"{max_attempts} granted"
+                )
             if any(start >= deadline for start in starts):
                 yield f"an attempt of generation {generation} started at or after the deadline"
         policy = self.ledger.policies.get(self.facts["policy_version"], {})

@@ -166,7 +166,8 @@ class Sandbox:
         ]
         if new_dead_letters and not may_die:
             listing = "\n".join(
-                f"  {dead_letter.event_type or dead_letter.handler} {dead_letter.delivery}: {dead_letter.cause}, last {dead_letter.category}, "
+                f"  {dead_letter.event_type or dead_letter.handler} {dead_letter.delivery}: "
+                f"{dead_letter.cause}, last {dead_letter.category}, "
                 f"after {dead_letter.attempts} attempts"
                 for dead_letter in new_dead_letters
             )

@@ -150,7 +150,7 @@ class OutcomeWriter:
                 postponed_ids = set(map(id, postponed))
                 batch = [closing for closing in batch if id(closing) not in postponed_ids]
             if _attempt_log.isEnabledFor(logging.INFO):
-                self._notify_listeners(batch)
+                self._count_and_log(batch)
             if self.hint_always or not set(map(_outcome_kind, batch)).issubset(SUCCESS):
                 self._on_rescheduled()
             if not self._pending:
@@ -182,7 +182,7 @@ class OutcomeWriter:
         self._pending += postponed
         self._wake.set()
 
-    def _notify_listeners(self, batch: list[AttemptCompletion]) -> None:
+    def _count_and_log(self, batch: list[AttemptCompletion]) -> None:
         self._outcome_counts.update(map(_outcome_kind, batch))
         notable = [closing for closing in batch if closing.attempt > 1 or closing.outcome.kind not in SUCCESS]
         for closing in notable[:_MAX_LOG_LINES]:

@@ -356,7 +356,7 @@ class Worker:
             self._mechanism.hint()
 
     def _free_capacity(self, starting_count: int = 0) -> int:
-        """Return how many more deliveries to claim, given that ``starting_count`` claimed deliveries are about to start.
+        """Return how many more deliveries to claim, given that ``starting_count`` are about to start.
 
         The result is at most the free slots, and is 0 while unrecorded outcomes are backing up. A worker with many
         slots claims for half of them, so that the next claim overlaps with running this one.
@@ -471,7 +471,7 @@ class Worker:
             await self._ledger.report(self.number, worker_report, self._settings.breaker)
 
     async def _drain(self, closer_task: asyncio.Task[None], drain_deadline: float) -> None:
-        """Wait for running attempts until ``drain_deadline``. Requeue unstarted deliveries and let the remaining leases expire."""
+        """Wait for running attempts until the deadline. Requeue unstarted deliveries and let other leases expire."""
         loop = asyncio.get_running_loop()
         final_deadline = drain_deadline + LAST_S
         closer = self._closer

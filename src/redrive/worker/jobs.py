@@ -312,7 +312,9 @@ class JobHandler:
         if recorded_outcome is None:
             return DELIVERED if value is None else context._with_result(DELIVERED, value)
         if self.store_result and value is not None and recorded_outcome.result is None:
-            self._log_failure(logging.WARNING, context, "returned a value too late to store; use complete_in(result=...)")
+            self._log_failure(
+                logging.WARNING, context, "returned a value too late to store; use complete_in(result=...)"
+            )
         if await self._was_closed(context._lease):
             return recorded_outcome
         self._log_failure(logging.ERROR, context, "called complete_in, and its transaction was never committed")

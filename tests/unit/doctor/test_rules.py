@@ -22,7 +22,7 @@ HOOK = "https://erp.example/hooks"
 
 
 def job(name: str, at: float, outcomes: str, *, delay: float = 60, first: int = 1, **common: Any) -> list[LogEntry]:
-    """A job's entries: enqueued ``at`` seconds after the start, an attempt for each of ``outcomes`` (``f`` or ``d``)."""
+    """A job's entries: enqueued ``at`` seconds after the start, one attempt per outcome (``f`` or ``d``)."""
     moment = round((START + at) * 1e6)
     entries = [LogEntry(moment, name, LogStep.ENQUEUED, **common)]
     for number, outcome in enumerate(outcomes, first):

@@ -24,7 +24,8 @@ def bullmq(job: str, name: str, argument: int, at: float, outcomes: str) -> Iter
     failed = outcomes[-1] == "f"
     yield {
         "id": job, "name": name, "data": {"id": argument}, "opts": {"attempts": 5}, "timestamp": round(at * 1000),
-        "attemptsMade": len(outcomes), "stacktrace": ["Error"] * outcomes.count("f"), "returnvalue": None, "progress": 0,
+        "attemptsMade": len(outcomes), "stacktrace": ["Error"] * outcomes.count("f"),
+        "returnvalue": None, "progress": 0,
         "failedReason": "refused" if "f" in outcomes else None, "processedOn": round((at + 30 * len(outcomes)) * 1000),
         **({"finishedOn": round((at + 30 * len(outcomes) + 1) * 1000)} if not failed or len(outcomes) == 5 else {}),
     }  # fmt: skip
@@ -56,7 +57,8 @@ def sidekiq(job: str, name: str, argument: int, at: float, outcomes: str) -> Ite
         return
     yield {
         "class": name, "jid": job, "args": [argument], "retry": 4, "created_at": at, "enqueued_at": at,
-        "failed_at": at + 1, "retry_count": len(outcomes) - 1, "retried_at": at + 30 * len(outcomes), "error_class": "OSError",
+        "failed_at": at + 1, "retry_count": len(outcomes) - 1, "retried_at": at + 30 * len(outcomes),
+        "error_class": "OSError",
     }  # fmt: skip
 
 

@@ -166,5 +166,8 @@ def _describe_import(tx: Tx, dead_letter: BrokerDeadLetter, lineage: _Lineage) -
         for row in tx.rows(sql("delivery_named"), (lineage.parent,)):  # none after a purge
             text += f", sent as {identity.to_text('dlv', bytes(row[0]))}"
     if dead_letter.doubt:
-        text += f"; the queue is {'unknown' if dead_letter.origin == UNKNOWN_ORIGIN else 'assumed'} because {dead_letter.doubt}"
+        text += (
+            f"; the queue is {'unknown' if dead_letter.origin == UNKNOWN_ORIGIN else 'assumed'} "
+            f"because {dead_letter.doubt}"
+        )
     return text

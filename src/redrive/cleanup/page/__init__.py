@@ -97,7 +97,7 @@ def report(
 
 
 def _headline(view: SweepView, total: int, disabled_count: int, dead_tenants: list[TenantView]) -> tuple[str, str]:
-    """Return the headline's icon and text. ``disabled_count`` counts the tenants skipped because the policy was disabled."""
+    """Return the headline's icon and text. ``disabled_count`` tenants were skipped while the policy was disabled."""
     if dead_tenants:
         dead_subject = f"{dead_tenants[0].tenant} is" if len(dead_tenants) == 1 else f"{len(dead_tenants):,} are"
         return _render_icon(

@@ -221,11 +221,13 @@ def _refuse_look_alike(session: CliSession, key: Any, param: str, identities: Ca
         return
     flag = f"--{param.replace('_', '-')}"
     raise InvalidInput(
-        f"{flag} is the string {_key_to_json(key)}, but the ledger has {_key_to_json(similar_key)}; keys of different types are not "
-        "deduplicated, so the work would run again",
+        f"{flag} is the string {_key_to_json(key)}, but the ledger has {_key_to_json(similar_key)}; "
+        "keys of different types are not deduplicated, so the work would run again",
         param=param,
-        hint=f"to match the existing key, pass {flag}-json {shlex.quote(_key_to_json(similar_key))}; to use the string, pass "
-        f"{flag}-json {shlex.quote(_key_to_json(key))}",
+        hint=(
+            f"to match the existing key, pass {flag}-json {shlex.quote(_key_to_json(similar_key))}; "
+            f"to use the string, pass {flag}-json {shlex.quote(_key_to_json(key))}"
+        ),
     )
 
 

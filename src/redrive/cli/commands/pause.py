@@ -143,6 +143,7 @@ def _report_ambiguous(session: CliSession, gate: Gate, ambiguous: Count | None, 
     if gate.kind in (GateKind.DESTINATION, GateKind.TENANT, GateKind.HANDLER):
         scope_options = " " + gate_options(gate.kind.label, gate.name, session.operations.destination_names())
     session.out.warn(
-        f"{ambiguous} of the waiting deliveries may already have taken effect and {consequence}; list them with: redrive "
+        f"{ambiguous} of the waiting deliveries may already have taken effect and {consequence}; "
+        "list them with: redrive "
         f"delivery list --state waiting --ambiguous{scope_options}"
     )

@@ -110,7 +110,8 @@ def _print_due(session: CliSession, view: DueView) -> None:
     throttled_text = f"; {view.kept_back} more paused or throttled" if view.kept_back.count else ""
     startable_text = f" ({view.startable} can start)" if view.startable != view.due else ""
     session.out.line(
-        f"{view.due} due{startable_text}{oldest_text}{throttled_text}; {view.leased:,} running{lost_text}; {next_due_text}"
+        f"{view.due} due{startable_text}{oldest_text}{throttled_text}; "
+        f"{view.leased:,} running{lost_text}; {next_due_text}"
     )
 
 

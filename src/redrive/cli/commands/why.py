@@ -171,7 +171,8 @@ def _stats_rows(stats: FleetStatistics) -> list[tuple[str, str]]:
         ("queue wait", queue_wait),
         (
             "Jain's index",
-            f"{format_index(stats.jain)} among tenants that had work, {format_index(stats.jain_waiting)} among those waiting now",
+            f"{format_index(stats.jain)} among tenants that had work, "
+            f"{format_index(stats.jain_waiting)} among those waiting now",
         ),
         ("waiting", waiting),
         ("claims", f"{stats.claims:,}, {format_share(stats.empty_share)} of them found no work"),

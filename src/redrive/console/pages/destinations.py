@@ -61,7 +61,8 @@ def listed(visit: UserContext) -> Response:
     blocked_count = sum(0 < health.does < HealthLevel.BREAKER for health in destinations)
     parts = (
         [
-            f"{failing_count} of {plural(len(destinations), 'destination')} {'is' if failing_count == 1 else 'are'} failing"
+            f"{failing_count} of {plural(len(destinations), 'destination')} "
+            f"{'is' if failing_count == 1 else 'are'} failing"
         ]
         if failing_count
         else []

@@ -267,7 +267,10 @@ def _waiting_headline(visit: UserContext, situation: SystemSummary, due_text: st
     """Build the overview page's headline about overdue deliveries or, if there are none, about active pauses."""
     now = situation.now_at
     if situation.stuck is not None:
-        title = f"{due_text} {_verb_for_count(situation.due.count)} due, the oldest for {lasting(now - situation.stuck.since_at)}"
+        title = (
+            f"{due_text} {_verb_for_count(situation.due.count)} due, "
+            f"the oldest for {lasting(now - situation.stuck.since_at)}"
+        )
         return Headline("wait", "warn", title, f"{sentence(dated(_explain_stuck(visit, situation.stuck), now))}.")
     pause, other_count = situation.pauses[0], len(situation.pauses) - 1
     title = f"{_pause_scope_name(visit, pause)} has been paused since {minute(pause.paused_at, now)}"

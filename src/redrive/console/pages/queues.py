@@ -29,5 +29,8 @@ def listed(visit: UserContext) -> Response:
     queues = sorted(visit.app.queue_status(), key=lambda queue: list(_BADGES).index(queue.state))
     heading = "All queues are healthy" if queues else "No queues are configured"
     if unhealthy_count := sum(queue.state != "ok" for queue in queues):
-        heading = f"{unhealthy_count} of {plural(len(queues), 'queue')} {'needs' if unhealthy_count == 1 else 'need'} attention"
+        heading = (
+            f"{unhealthy_count} of {plural(len(queues), 'queue')} "
+            f"{'needs' if unhealthy_count == 1 else 'need'} attention"
+        )
     return visit.page("queues.html", "queues", "Queues", found=queues, heading=heading, badges=_BADGES)

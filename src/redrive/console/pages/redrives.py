@@ -81,7 +81,10 @@ def twice(
         and len(duplicate_counts) == len(destination_ids)
         and all(duplicate_counts)
     ):
-        message = f"{unknown_count:,} may have taken effect, but {target_text} deduplicates by ID (duplicates reported: {sum(duplicate_counts):,})"
+        message = (
+            f"{unknown_count:,} may have taken effect, "
+            f"but {target_text} deduplicates by ID (duplicates reported: {sum(duplicate_counts):,})"
+        )
         return PreflightCheck("yes", "ok", "Receiver deduplicates", message)
     error_count, lower_risk = ambiguities.get(Ambiguity.ERROR_RESPONSE, 0), AMBIGUITY_TEXT[Ambiguity.ERROR_RESPONSE]
     if error_count == unknown_count:

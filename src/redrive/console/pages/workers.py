@@ -36,7 +36,10 @@ def listed(visit: UserContext) -> Response:
         )
     elif silent_worker is not None:
         last_seen_text = f"one on {silent_worker.host} was last seen {ago(silent_worker.seen_at, now)}"
-        title = f"{len(healthy_workers)} of {len(workers)} workers {'is' if len(healthy_workers) == 1 else 'are'} healthy; {last_seen_text}"
+        title = (
+            f"{len(healthy_workers)} of {len(workers)} workers "
+            f"{'is' if len(healthy_workers) == 1 else 'are'} healthy; {last_seen_text}"
+        )
         if not healthy_workers:
             title = f"No worker is healthy; {last_seen_text}"
         lead = "When its leases expire, its attempts are recorded as unknown and other workers take over."

@@ -125,12 +125,14 @@ def _check_cut_off(recovery: RecoveryEstimate, attempts: int, target: float) -> 
             )
     if replayed_share > tolerance:
         return AdviceVerdict.CUT_OFF, (
-            f"Cannot tell: the history is cut off by the retry budget. {replayed_share:.1%} of failed deliveries exhausted "
+            "Cannot tell: the history is cut off by the retry budget. "
+            f"{replayed_share:.1%} of failed deliveries exhausted "
             "it and succeeded when replayed. Unless they needed a manual fix, raise max_attempts and max_age."
         )
     if expired_share > tolerance:
         return AdviceVerdict.CUT_OFF, (
-            f"Cannot tell: the history is cut off by the age budget. {expired_share:.1%} of failed deliveries expired before "
+            "Cannot tell: the history is cut off by the age budget. "
+            f"{expired_share:.1%} of failed deliveries expired before "
             "recovery levelled off. Raise max_age and collect more history."
         )
     if curve.unresolved <= tolerance or exhausted_at >= attempts + _PLATEAU_ATTEMPTS:
@@ -181,7 +183,7 @@ def _build_budget(recovery: RecoveryEstimate, attempts: int, target: float) -> R
 
 
 def _total_backoff_us(policy: Policy, attempts: int, jitter_sample: float) -> int:
-    """Return the total delay between ``attempts`` attempts: the shortest if ``jitter_sample`` is 0, the longest if it is 1."""
+    """Return the total delay between ``attempts`` attempts, from shortest (``jitter_sample`` 0) to longest (1)."""
     return sum(policy.delay(attempt, jitter_sample) for attempt in range(1, attempts))
 
 
@@ -194,7 +196,8 @@ def _risk_caveats(recovery: RecoveryEstimate, budget: RecommendedBudget, target:
     if proposed_us < current_us:
         yield Caveat(
             "shorter_cover",
-            f"Retries would end after about {span(proposed_us)} instead of {span(current_us)}, so a longer outage would need a "
+            f"Retries would end after about {span(proposed_us)} instead of {span(current_us)}, "
+            "so a longer outage would need a "
             f"replay. This history spans {span(max(arrivals) - min(arrivals))} and cannot show rarer outages.",
         )
     if budget.max_age_us < recovery.policy.max_age:

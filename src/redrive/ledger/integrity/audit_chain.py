@@ -135,7 +135,8 @@ def examine(
     for point in sorted_checkpoints:
         if point.environment != ledger.environment:
             raise EnvironmentMismatch(
-                f"the checkpoint is for environment {point.environment!r}, but the ledger is for {ledger.environment!r}",
+                f"the checkpoint is for environment {point.environment!r}, "
+                f"but the ledger is for {ledger.environment!r}",
                 param="checkpoint",
             )
     digests: dict[int, bytes] = dict.fromkeys((point.entry for point in sorted_checkpoints), GENESIS)
@@ -224,8 +225,8 @@ def _checkpoint_mismatch(
 ) -> InvalidAuditEntry | None:
     """Find the first checkpoint that does not match the chain, and classify the tampering.
 
-    ``checkpoints`` is sorted by entry number. ``digests`` has the current digest of each checkpointed entry, and ``numbers``
-    has the current entry number of each checkpointed digest.
+    ``checkpoints`` is sorted by entry number. ``digests`` has the current digest of each checkpointed entry,
+    and ``numbers`` has the current entry number of each checkpointed digest.
     """
     last_verified = 0
     for point in checkpoints:
@@ -243,7 +244,10 @@ def _checkpoint_mismatch(
                 f"{subject} is entry {new_number:,} now: {abs(point.entry - new_number):,} {direction} before it",
             )
         if last_entry < point.entry:
-            text = f"{_range_subject(last_entry + 1, point.entry)} missing from the end, according to the checkpoint of {iso(point.at)}"
+            text = (
+                f"{_range_subject(last_entry + 1, point.entry)} missing from the end, "
+                f"according to the checkpoint of {iso(point.at)}"
+            )
             return InvalidAuditEntry(last_entry + 1, TamperingKind.TRUNCATED, text)
         text = f"{subject} has changed: the chain was rewritten from entry {last_verified + 1:,} or later"
         return InvalidAuditEntry(last_verified + 1, TamperingKind.REWRITTEN, text)

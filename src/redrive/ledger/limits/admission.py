@@ -104,7 +104,10 @@ def too_much(refusal: DepthLimitRejection, done: str) -> TooMuchWaiting:
     count_text = f"more than {ceiling:,}" if waiting > ceiling else f"{waiting:,}"
     noun = "delivery waiting" if count_text == "1" else "deliveries waiting"
     batch_note = "" if needed == 1 else f", and this call would add {needed:,}"
-    text = f"queue depth limit reached for {gate.kind.label} {refusal.called}: {count_text} {noun} (limit {ceiling:,}){batch_note}"
+    text = (
+        f"queue depth limit reached for {gate.kind.label} {refusal.called}: "
+        f"{count_text} {noun} (limit {ceiling:,}){batch_note}"
+    )
     if wait_us is None:
         hint = f"nothing was {done}; the batch alone exceeds the limit, so split it"
         return TooMuchWaiting(text, retry_after_s=None, param=gate.kind.label, hint=hint)

@@ -147,7 +147,8 @@ def _check_connection_headroom(
     return checks.warning(
         "connections",
         value,
-        f"each worker needs several connections: raise {limit_name}, or use a pooler and add pooled=on to the ledger URL",
+        f"each worker needs several connections: raise {limit_name}, "
+        "or use a pooler and add pooled=on to the ledger URL",
     )
 
 

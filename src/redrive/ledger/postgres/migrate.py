@@ -209,7 +209,8 @@ def script(
         if version and not force:
             _refuse_older(conn, url, migrations_due)
     parts = [
-        f"-- Schema {url.schema} of database {server.database!r}: from {version} to {migrations_due[-1].version or version}.\n",
+        f"-- Schema {url.schema} of database {server.database!r}: "
+        f"from {version} to {migrations_due[-1].version or version}.\n",
         "-- Run it with: psql -v ON_ERROR_STOP=1 -f FILE\n",
         f"{_BEGIN};\n",
         _literal_statement(url, "migration_settings", f"{int(TURN_WAIT_S * 1000)}ms"),

@@ -134,7 +134,7 @@ def glance_dead(tx: Tx, filters: DeadLetterFilter, after: str | None, limit: int
 
 
 def _scan_boundary(tx: Tx, before: int | None, max_rows: int) -> int | None:
-    """Return the dead letter number at which a newest-first scan of ``max_rows`` rows stops, or None if none are older."""
+    """Return the dead letter number at which a newest-first scan of ``max_rows`` rows stops, or None at the end."""
     dead = dead_letter.c
     clauses = [] if before is None else [dead.dead_letter < before]
     boundary_query = (

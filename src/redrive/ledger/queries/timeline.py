@@ -194,7 +194,8 @@ class _Timeline:
             self.add(
                 self.repeats[-1][1] if self.repeats else self.view.first_queued_at,
                 "repeats",
-                f"and {unlisted_count:,} more: {duplicates:,} with the same payload, {unlisted_count - duplicates:,} conflicts",
+                f"and {unlisted_count:,} more: {duplicates:,} with the same payload, "
+                f"{unlisted_count - duplicates:,} conflicts",
                 fence=0,
                 rank=1_000_000,
                 generation=0,
@@ -228,7 +229,8 @@ class _Timeline:
         self.add(
             attempt.ended_at,
             "attempt",
-            f"{label} ended {attempt.outcome}: {detail}, after {span(attempt.duration_us)}{notes_text}{quoted_text(attempt)}",
+            f"{label} ended {attempt.outcome}: {detail}, "
+            f"after {span(attempt.duration_us)}{notes_text}{quoted_text(attempt)}",
             rank=2,
             attempt=attempt.id,
             outcome=attempt.outcome,

@@ -308,7 +308,7 @@ class FairSelection:
     def _tenant_batches(
         self, line: Line, start_share: int, batch_size: int, min_quota: int
     ) -> Iterator[tuple[list[Share], bool]]:
-        """Yield (tenants, is last batch) in growing batches, starting after tenant ``start_share`` and wrapping once."""
+        """Yield (tenants, is last batch) in growing batches, starting after ``start_share`` and wrapping once."""
         after, has_wrapped = start_share, False
         while True:
             batch: list[Share] = []
@@ -426,7 +426,7 @@ class FairSelection:
             flow.weight = max((gate.weight for gate in flow_gates if gate.kind == GateKind.TENANT), default=1)
 
     def _estimate_allowed(self, flows: Sequence[_Flow], wanted_count: int) -> int:
-        """Estimate how many deliveries, up to ``wanted_count``, the rate and concurrency limits let these queues start."""
+        """Estimate how many deliveries, up to ``wanted_count``, the limits let these queues start."""
         tightest_limits: dict[int, int] = {}
         for flow in flows:
             if not flow.closed and not flow.limiting:

@@ -76,7 +76,8 @@ def copy_ledger(
             sqlite.check_stopped(source, now)
             if other_tables and not ledger_only:
                 raise Conflict(
-                    f"the file has tables that are not part of the ledger and would not be copied: {', '.join(other_tables)}",
+                    "the file has tables that are not part of the ledger and would not be copied: "
+                    f"{', '.join(other_tables)}",
                     hint="pass --ledger-only to leave them in SQLite, and set database in any cleanup policy that "
                     "sweeps them",
                 )
