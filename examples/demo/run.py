@@ -19,7 +19,7 @@ from pathlib import Path
 
 import show
 from evidence import LEDGER, PRODUCER, CrossCheck, Evidence, Kill
-from scenario import INVOICES, LEASE_S, ORDERS, REPEATS, RESPONSES, SLOW_S, TENANT, application, events, register
+from scenario import ANSWERS, INVOICES, LEASE_S, ORDERS, REPEATS, SLOW_S, TENANT, application, events, register
 from scenario import worker_environment as environment
 
 from redrive import Conflict, Redrive
@@ -57,9 +57,9 @@ def demo(folder: Path) -> tuple[int, str]:
     """Run the demo. Return the exit status and the ID of the delivery whose timeline was shown."""
     started_at = time.monotonic()
     secret = generate_secret()
-    with Receiver(folder, script=RESPONSES, secrets=[secret]) as receiver, application(folder, receiver.port) as app:
+    with Receiver(folder, script=ANSWERS, secrets=[secret]) as receiver, application(folder, receiver.port) as app:
         app.init()
-        names = register(app, {path[1:]: receiver.url(path) for path in RESPONSES})
+        names = register(app, {path[1:]: receiver.url(path) for path in ANSWERS})
         show.setting(receiver.port)
         publish(app, folder)
         kill = crash(folder, app, receiver, secret)
