@@ -136,7 +136,7 @@ def rabbitmq_program() -> Path | None:
 
 def _second_python() -> Path | None:
     """Return the newest supported Python with another version than the running one."""
-    installed: dict[str, Path] = runpy.run_path(str(ROOT / "tools/pythons.py"))["present"]()
+    installed: dict[str, Path] = runpy.run_path(str(ROOT / "tools/pythons.py"))["installed_pythons"]()
     installed.pop(f"{sys.version_info.major}.{sys.version_info.minor}", None)
     return next(reversed(installed.values()), None)
 
