@@ -296,7 +296,7 @@ _OVERRIDDEN_ATTRIBUTES: Final = (
     "worker_settings",
     "_clock",
     "_random",
-    "_guard",
+    "_address_policy",
     "_drain_sandbox",
 )
 """Application attributes that a sandbox replaces and restores."""
