@@ -8,6 +8,9 @@ import sys
 def main() -> None:
     """Run the CLI. Ctrl-C exits without a traceback, even during imports."""
     try:
+        from redrive.cli.garbage import reduce_collections
+
+        reduce_collections()
         from redrive.cli.main import main as run
 
         run()

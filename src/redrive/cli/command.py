@@ -1,4 +1,8 @@
-"""Registers functions as commands, with shared options and error handling."""
+"""Registers functions as commands, with shared options and error handling.
+
+``redrive --help`` imports this module, so the configuration and ledger packages are imported only once a command is
+registered.
+"""
 
 from __future__ import annotations
 
@@ -11,42 +15,75 @@ import os
 import sys
 import traceback
 from collections.abc import Callable, Mapping, Sequence
-from typing import Annotated, Any, Final, get_args
+from typing import TYPE_CHECKING, Annotated, Any, Final, get_args
 
 import typer
 from typer.core import TyperCommand, TyperGroup
 
 from redrive.cli.output import Output, OutputMode
-from redrive.cli.session import CliSession
-from redrive.config.parsers import Setting
-from redrive.config.settings import DECLARED, flag_of
 from redrive.errors import InvalidInput, NotFound, RedriveError
-from redrive.ledger.queries.criteria import PARAMETERS, refuse_empty
+
+if TYPE_CHECKING:
+    from redrive.cli.session import CliSession
 
 INTERRUPTED: Final = 130
 _GLOBAL_PANEL: Final = "Global options"
 _SETTINGS_PANEL: Final = "Settings (also in REDRIVE_* variables and redrive.toml)"
 
 
-def _setting_option(setting: Setting) -> Any:
+def _setting_option(flag: str, text: str, metavar: str, cli_type: Any = str) -> Any:
     """Return the annotation from which Typer builds a setting's option."""
-    flag, cli_type = flag_of(setting.name), setting.type.cli_type
     option = typer.Option(
         f"{flag}/--no-{flag[2:]}" if cli_type is bool else flag,
-        help=setting.option.help("; repeatable" if cli_type == list[str] else ""),
-        metavar=setting.type.metavar or None,
+        help=text,
+        metavar=metavar or None,
         rich_help_panel=_SETTINGS_PANEL,
     )
     return Annotated[cli_type | None, option]
+
+
+@functools.cache
+def setting_options() -> Mapping[str, Any]:
+    """Return the option of each setting that has one, by setting name."""
+    from redrive.config.settings import DECLARED, flag_of
+
+    return {
+        name: _setting_option(
+            flag_of(name),
+            setting.option.help("; repeatable" if setting.type.cli_type == list[str] else ""),
+            setting.type.metavar,
+            setting.type.cli_type,
+        )
+        for name, setting in DECLARED.items()
+        if setting.type.metavar is not None
+    }
+
+
+def __getattr__(name: str) -> Any:
+    if name == "SETTINGS":
+        return setting_options()
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
 def _global_option(annotation: Any, *flags: str, text: str, **option_kwargs: Any) -> Any:
     return Annotated[annotation, typer.Option(*flags, help=text, rich_help_panel=_GLOBAL_PANEL, **option_kwargs)]
 
 
-SETTINGS: Final[Mapping[str, Any]] = {
-    name: _setting_option(setting) for name, setting in DECLARED.items() if setting.type.metavar is not None
+_ROOT_SETTINGS: Final[Mapping[str, Any]] = {
+    "ledger": _setting_option(
+        "--ledger",
+        "Ledger database or API server: sqlite:///PATH, postgresql://user@host/db or https://host "
+        "(default: sqlite:///redrive.db)",
+        "URL",
+    ),
+    "environment": _setting_option(
+        "--environment", "Environment that the ledger must belong to (default: development)", "NAME"
+    ),
+    "app": _setting_option(
+        "--app", "Import path of your Redrive object, such as shop.tasks:app (default: none)", "MODULE:ATTR"
+    ),
 }
+"""The settings that may precede the command name. A test keeps these copies equal to :func:`setting_options`."""
 GLOBAL: Final[Mapping[str, Any]] = {
     "config": _global_option(str | None, "--config", text="Configuration file (default: redrive.toml)", metavar="FILE"),
     "profile": _global_option(
@@ -64,10 +101,10 @@ REMOTE: Final = ("redrive.client.", "redrive.cli.remote")
 """Module prefixes of the API client. Kept for compatibility."""
 UNWRITABLE: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
 _FLAG_DEFAULTS: Final = {"quiet": False, "verbose": 0, "no_input": False, "all_tenants": False}
-ALWAYS: Final = ("ledger", "environment", "app")
+ALWAYS: Final = tuple(_ROOT_SETTINGS)
 VALUED: Final = frozenset(
     flag
-    for kind, option in map(get_args, (*(SETTINGS[name] for name in ALWAYS), *GLOBAL.values()))
+    for kind, option in map(get_args, (*_ROOT_SETTINGS.values(), *GLOBAL.values()))
     for flag in (option.default, *option.param_decls)
     if kind not in (bool, int)
 )
@@ -79,23 +116,38 @@ WhyNot = Annotated[str | None, typer.Option("--reason", help="Reason to record i
 """An optional ``--reason``, for commands that change state but do not require one."""
 
 
-class _Flags:
-    """Mixin that shows a flag in help as ``--yes`` instead of Typer's ``--yes <bool>``."""
+def _process_value(param: Any, ctx: Any, value: Any) -> Any:
+    """Process a parameter's value as Typer does, without validating omitted options and valid shared options.
+
+    Recent versions of Typer import Pydantic to validate even None, which would be a sixth of ``redrive status``'s time.
+    """
+    if param.name == "output" and value in tuple(OutputMode):
+        return OutputMode(value)
+    is_omitted = value is None and not param.required and not param.multiple and param.nargs == 1
+    is_plain_text = param.name in (*ALWAYS, "config", "profile") and isinstance(value, str) and value.isascii()
+    if not (is_omitted or is_plain_text or getattr(param, "count", False)):
+        return type(param).process_value(param, ctx, value)
+    return value if param.callback is None else param.callback(ctx, param, value)
+
+
+class _Parameters:
+    """Mixin that shows a flag in help as ``--yes`` instead of ``--yes <bool>``, and applies :func:`_process_value`."""
 
     def get_params(self, ctx: Any) -> list[Any]:
-        """Return the parameters, clearing the metavar of options that take no value."""
+        """Return the adjusted parameters. Typer has no setting for the class of a parameter."""
         params: list[Any] = super().get_params(ctx)  # type: ignore[misc]
         for param in params:
+            param.process_value = functools.partial(_process_value, param)
             if getattr(param, "is_flag", False) or getattr(param, "count", False):
                 param.metavar = ""
         return params
 
 
-class CliCommand(_Flags, TyperCommand):
+class CliCommand(_Parameters, TyperCommand):
     """A command whose help shows flags without a type."""
 
 
-class CliGroup(_Flags, TyperGroup):
+class CliGroup(_Parameters, TyperGroup):
     """A command group whose help shows flags without a type."""
 
 
@@ -115,12 +167,13 @@ def command(
     ``options`` maps more option names to annotations; their values are passed in one ``options`` dictionary.
     ``ledger_wide`` marks a report on all tenants, to which the tenant setting does not apply.
     """
+    from redrive.ledger.queries.criteria import PARAMETERS, refuse_empty
 
     def attach(function: Callable[..., int | None]) -> Callable[..., None]:
         function_params = dict(inspect.signature(function, eval_str=True).parameters)
         function_params.pop("session")
         function_params.pop("options", None)
-        flags = {name: SETTINGS[name] for name in (*ALWAYS, *settings)}
+        flags = {name: setting_options()[name] for name in (*ALWAYS, *settings)}
 
         @functools.wraps(function)
         def run(ctx: typer.Context, **arguments: Any) -> None:
@@ -159,7 +212,7 @@ def default(group: typer.Typer, *, settings: Sequence[str] = ()) -> Callable[[Ca
     def attach(function: Callable[..., int | None]) -> None:
         function_params = dict(inspect.signature(function, eval_str=True).parameters)
         function_params.pop("session")
-        flags = {name: SETTINGS[name] for name in (*ALWAYS, *settings)}
+        flags = {name: setting_options()[name] for name in (*ALWAYS, *settings)}
 
         def run(ctx: typer.Context, **arguments: Any) -> None:
             if ctx.invoked_subcommand is None:
@@ -194,14 +247,13 @@ def _help_text(function: Callable[..., Any]) -> str:
 
 def root(group: typer.Typer, version: Any, text: str) -> None:
     """Accept global options before the command name. An option after the name takes precedence."""
-    flags = {name: SETTINGS[name] for name in ALWAYS}
 
     def callback(ctx: typer.Context, **arguments: Any) -> None:
         arguments.pop("version")
         ctx.obj = {name: value for name, value in arguments.items() if value != _FLAG_DEFAULTS.get(name)}
 
     version_param = inspect.Parameter("version", inspect.Parameter.KEYWORD_ONLY, default=False, annotation=version)
-    _set_signature(callback, [version_param], {**flags, **GLOBAL})
+    _set_signature(callback, [version_param], {**_ROOT_SETTINGS, **GLOBAL})
     group.callback(help=text)(callback)
 
 
@@ -223,6 +275,8 @@ def _set_signature(
 
 
 def _build_session(ctx: typer.Context, arguments: dict[str, Any], flags: Mapping[str, Any]) -> CliSession:
+    from redrive.cli.session import CliSession
+
     root_options: dict[str, Any] = ctx.obj or {}
     option_values = {name: arguments.pop(name) for name in (*flags, *GLOBAL)}
     for name, value in root_options.items():

@@ -18,7 +18,18 @@ from typing import Annotated, Any, Final
 import typer
 
 from redrive import __version__
-from redrive.cli.command import INTERRUPTED, UNWRITABLE, VALUED, CliGroup, root, silence_stdout, unexpected, unwritten
+from redrive.cli.command import (
+    INTERRUPTED,
+    UNWRITABLE,
+    VALUED,
+    CliCommand,
+    CliGroup,
+    root,
+    silence_stdout,
+    unexpected,
+    unwritten,
+)
+from redrive.cli.command_index import SECTIONS
 from redrive.cli.output import Output, OutputMode
 
 TEXT = """Webhooks, jobs and cleanup sweeps with durable retries, a dead-letter queue and safe replay.
@@ -28,19 +39,33 @@ To send a first webhook, run redrive init, redrive destination add, redrive publ
 Durations (TIME) have a unit, as in 500ms, 30s, 15m, 2h or 7d. Add --help to any command for its options."""
 
 
+class _UnloadedCommand(CliCommand):
+    """A placeholder with the name and summary of a command whose module has not been imported."""
+
+
 class RootGroup(CliGroup):
-    """The top-level group. Reports every failure as a message and an exit code instead of a traceback."""
+    """The top-level group. Reports every failure as a message and an exit code instead of a traceback.
+
+    A command that the application has not registered is imported when the command line names it.
+    """
+
+    def __init__(self, **attributes: Any) -> None:
+        super().__init__(**attributes)
+        for title, section in SECTIONS.items():
+            for name, entry in section.items():
+                command: Any = self.commands.setdefault(name, _UnloadedCommand(name, help=entry.summary))
+                command.rich_help_panel = title
 
     def list_commands(self, ctx: Any) -> list[str]:
-        """Return the names of the loaded commands, in the order of the help sections."""
-        return sorted(super().list_commands(ctx), key=list(MODULES).index)
+        """Return the names of the commands, in the order of the help sections."""
+        return list(MODULES)
 
-    def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        """Return the named command, labelled with its help section, or None if there is no such command."""
-        command: Any = super().get_command(ctx, cmd_name)
-        if command is not None:
-            command.rich_help_panel = next(title for title, section in _SECTIONS.items() if cmd_name in section)
-        return command
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        """Import the command that ``args`` starts with, before it is run or its options are completed."""
+        if args and isinstance(self.commands.get(args[0]), _UnloadedCommand):
+            group: Any = typer.main.get_command(application(args[0]))
+            self.add_command(group.commands[args[0]])
+        return super().resolve_command(ctx, args)
 
     def main(self, args: Sequence[str] | None = None, *extra_args: Any, **extra: Any) -> Any:
         """Run the command and exit with redrive's exit code. The JSON modes report usage errors as JSON too."""
@@ -107,61 +132,12 @@ Version = Annotated[
     bool, typer.Option("--version", help="Print the version and exit", is_eager=True, callback=_print_version)
 ]
 
-_SECTIONS: Final = {
-    "Set up": {
-        "init": "setup",
-        "migrate": "setup",
-        "check": "setup",
-        "rehearse": "rehearse",
-        "config": "setup",
-        "queue": "queue",
-        "version": "setup",
-    },
-    "Run workers": {"up": "worker", "worker": "worker", "relay": "worker"},
-    "Send webhooks and run jobs": {
-        "publish": "enqueue",
-        "destination": "destination",
-        "schema": "schema",
-        "enqueue": "enqueue",
-        "schedule": "schedule",
-    },
-    "Monitor and troubleshoot": {
-        "status": "status",
-        "why": "why",
-        "delivery": "delivery",
-        "timeline": "timeline",
-        "doctor": "doctor",
-        "tune": "tune",
-        "simulate": "simulate",
-        "figures": "why",
-        "metrics": "metrics",
-        "envelope": "envelope",
-    },
-    "Control traffic": {"pause": "pause", "resume": "pause", "retry": "retry", "limit": "limit"},
-    "Recover dead letters": {
-        "dead": "dead_import",
-        "replay": "replay",
-        "resend": "resend",
-        "plan": "plan",
-        "release": "release",
-    },
-    "Clean up your tables": {"sweep": "sweep", "retention": "retention"},
-    "Administer the ledger": {
-        "token": "token",
-        "audit": "audit",
-        "verify": "verify",
-        "backup": "backup",
-        "ledger": "ledger",
-        "purge": "purge",
-    },
-}
-"""The sections of ``--help`` in order, each mapping its commands to their modules."""
-MODULES: Final = {name: module for section in _SECTIONS.values() for name, module in section.items()}
+MODULES: Final = {name: entry.module for section in SECTIONS.values() for name, entry in section.items()}
 """The module that implements each top-level command."""
 
 
-def application(first: str | None = None) -> typer.Typer:
-    """Build the application. If ``first`` names a command, load only its module, which makes startup much faster."""
+def lazy_application() -> typer.Typer:
+    """Build an application that imports a command only to run it, show its help or complete its options."""
     app = typer.Typer(
         name="redrive",
         cls=RootGroup,
@@ -171,6 +147,12 @@ def application(first: str | None = None) -> typer.Typer:
         context_settings={"help_option_names": ["-h", "--help"]},
     )
     root(app, Version, TEXT)
+    return app
+
+
+def application(first: str | None = None) -> typer.Typer:
+    """Build the application with every command registered, or only with the module of the command ``first``."""
+    app = lazy_application()
     for name in dict.fromkeys(module for command_name, module in MODULES.items() if first in (None, command_name)):
         module = importlib.import_module(f"redrive.cli.commands.{name}")
         if hasattr(module, "register"):
@@ -204,7 +186,4 @@ def first_word(argv: Sequence[str]) -> str | None:
 
 def main() -> None:
     """Run the console script."""
-    first = first_word(sys.argv[1:])
-    # Help, suggestions for a mistyped command and shell completion need all commands loaded.
-    is_known = first in MODULES and "_REDRIVE_COMPLETE" not in os.environ
-    application(first if is_known else None)(prog_name="redrive")
+    lazy_application()(prog_name="redrive")

@@ -10,7 +10,7 @@ import re
 import sys
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from rich.console import Console
 from rich.table import Table
@@ -18,11 +18,13 @@ from rich.text import Text
 
 from redrive.domain.text import plural as plural
 from redrive.errors import RedriveError
-from redrive.ledger.records import Count
 from redrive.ledger.times import ago as ago
 from redrive.ledger.times import utc as utc
-from redrive.logs import JsonFormatter
 from redrive.process.running_job import running_job
+
+if TYPE_CHECKING:
+    from redrive.ledger.records import Count
+    from redrive.logs import JsonFormatter
 
 _UNPRINTABLE: Final = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
 _STYLES: Final = {
@@ -89,7 +91,7 @@ def when(us: int, now: int) -> str:
 def counted(count: Count, noun: str) -> str:
     """Format a possibly capped count with its noun: ``100,000+ deliveries``."""
     plural_noun = plural(2, noun).partition(" ")[2]
-    return plural(1, noun) if count == Count(1) else f"{count} {plural_noun}"
+    return plural(1, noun) if count.count == 1 and not count.more else f"{count} {plural_noun}"
 
 
 class TextFormatter(logging.Formatter):
@@ -283,6 +285,8 @@ class Output:
     def log_as(self, form: str) -> None:
         """Set the format of logs and other stderr messages: ``text``, or ``json`` for one object per line."""
         if form == "json":
+            from redrive.logs import JsonFormatter
+
             self._json_formatter = JsonFormatter()
             self.set_up_logging()
 

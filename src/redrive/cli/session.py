@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from redrive.cli.binding import bind
+from redrive.cli.garbage import restore_collections_at_exit
 from redrive.cli.output import Output, OutputMode
 from redrive.config.settings import Settings, load
 from redrive.domain.actor import Actor, Role
@@ -212,6 +213,7 @@ class CliSession:
 
         if not self.out.is_table:
             warnings.simplefilter("ignore", UnitWarning)  # JSON output reserves stderr for one error document
+        restore_collections_at_exit()
         module_name, _, attribute = name.partition(":")
         cwd = str(Path.cwd())
         if cwd not in sys.path:

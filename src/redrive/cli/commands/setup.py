@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from redrive import __version__
-from redrive.cli.command import SETTINGS, command
+from redrive.cli.command import ALWAYS, command, setting_options
 from redrive.cli.output import plural
 from redrive.cli.session import CliSession
 from redrive.errors import InvalidInput, RedriveError
@@ -36,7 +36,7 @@ def register(app: typer.Typer) -> None:
     command(app, "init")(init)
     command(app, "migrate")(migrate)
     command(app, "check", settings=("retention", "mechanism"))(check)
-    command(app, "config", settings=[name for name in SETTINGS if name not in ("ledger", "environment", "app")])(config)
+    command(app, "config", settings=[name for name in setting_options() if name not in ALWAYS])(config)
     command(app, "version")(version)
 
 

@@ -9,8 +9,6 @@ from typing import Annotated, Any
 import typer
 
 from redrive.cli.command import command
-from redrive.cli.commands.redrive_output import sentence
-from redrive.cli.commands.worker import next_due
 from redrive.cli.explain import explain_failing, explain_status, pause_text
 from redrive.cli.output import ago, counted, plural, utc, when
 from redrive.cli.session import CliSession
@@ -102,6 +100,8 @@ def _print_due(session: CliSession, view: DueView) -> None:
     if not session.out.is_table:
         session.out.raw(json.dumps(view.as_dict()))
         return
+    from redrive.cli.commands.worker import next_due
+
     oldest_text = "" if view.oldest_due_us is None else f", the oldest for {span(view.oldest_due_us)}"
     lost_text = f", {view.expired_leases:,} of them lost" if view.expired_leases else ""
     next_due_text = next_due(view.next_due_at, view.next_due_us)
@@ -135,8 +135,12 @@ def _status_rows(session: CliSession, view: StatusView, blocks: Sequence[str]) -
     ]
     if view.held.count:
         facts.append(("held", str(view.held)))
-    replays = session.backend().plans.list(limit=20)
-    facts += [("replay", sentence(replay, view.now_at)) for replay in replays if not replay.standing(view.now_at).over]
+    if replays := [
+        replay for replay in session.backend().plans.list(limit=20) if not replay.standing(view.now_at).over
+    ]:
+        from redrive.cli.commands.redrive_output import sentence
+
+        facts += [("replay", sentence(replay, view.now_at)) for replay in replays]
     if view.pauses:
         labels = session.operations.naming.labels()
         facts += [("paused", pause_text(pause, labels, view.now_at)) for pause in view.pauses]

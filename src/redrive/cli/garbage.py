@@ -1,0 +1,22 @@
+"""Garbage collector settings for the ``redrive`` process.
+
+Most objects of a short command belong to imported modules. Scanning them would be a sixth of the command's time.
+"""
+
+from __future__ import annotations
+
+import atexit
+import gc
+
+from redrive.runtime.gc_tuning import YOUNG
+
+
+def reduce_collections() -> None:
+    """Collect as rarely as a worker does, and skip the collections at exit."""
+    gc.set_threshold(YOUNG)
+    atexit.register(gc.freeze)
+
+
+def restore_collections_at_exit() -> None:
+    """Collect at exit again. Call this before importing user code, which may rely on it to flush open files."""
+    atexit.unregister(gc.freeze)

@@ -1,0 +1,71 @@
+"""The application that loads commands on demand behaves like the complete one."""
+
+from __future__ import annotations
+
+import shlex
+from typing import Any
+
+import pytest
+import typer
+from typer.testing import CliRunner
+
+from redrive.cli.command import ALWAYS, SETTINGS
+from redrive.cli.command_index import SECTIONS
+from redrive.cli.main import MODULES, app, application, lazy_application
+
+ROOT_COMMAND: Any = typer.main.get_command(app)
+
+
+def invoke(cli: typer.Typer, arguments: str, **env: str) -> tuple[int, str, str]:
+    result = CliRunner().invoke(cli, shlex.split(arguments), env={"COLUMNS": "200", "TERM": "dumb", **env})
+    return result.exit_code, result.stdout, result.stderr
+
+
+def test_index_has_the_summary_of_every_registered_command() -> None:
+    assert {command.name for command in (*app.registered_commands, *app.registered_groups)} == set(MODULES)
+    indexed = {name: entry.summary for section in SECTIONS.values() for name, entry in section.items()}
+    assert indexed == {name: command.help.split("\n\n")[0] for name, command in ROOT_COMMAND.commands.items()}
+
+
+def test_settings_before_the_command_match_their_declarations() -> None:
+    def describe(command: Any) -> dict[str, Any]:
+        return {param.name: (param.opts, param.help, param.metavar) for param in command.params if param.name in ALWAYS}
+
+    assert set(describe(ROOT_COMMAND)) == set(ALWAYS) < set(SETTINGS)
+    assert describe(ROOT_COMMAND) == describe(ROOT_COMMAND.commands["status"])
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code"),
+    [
+        ("--help", 0),
+        ("--version", 0),
+        ("", 2),
+        ("status --help", 0),
+        ("-qo json dead list --help", 0),
+        ("stauts", 2),
+        ("-o json dead lst", 2),
+        ("status -o yaml", 2),
+        ("destination show", 2),
+    ],
+)
+def test_lazy_application_has_the_same_output(arguments: str, code: int) -> None:
+    result = invoke(lazy_application(), arguments)
+    assert result == invoke(app, arguments)
+    assert result[0] == code
+
+
+def test_mistyped_command_gets_a_suggestion_that_is_not_loaded() -> None:
+    assert ("'status'" in invoke(lazy_application(), "stauts")[2]) == hasattr(ROOT_COMMAND, "suggest_commands")
+
+
+def test_help_before_a_command_lists_all_commands() -> None:
+    assert invoke(application("status"), "--help status") == invoke(lazy_application(), "--help")
+
+
+@pytest.mark.parametrize(("line", "expected"), [("re", "resend"), ("dead li", "list"), ("-q status --d", "--due")])
+def test_lazy_application_has_the_same_completions(line: str, expected: str) -> None:
+    env = {"_REDRIVE_COMPLETE": "complete_zsh", "_TYPER_COMPLETE_ARGS": f"redrive {line}"}
+    result = invoke(lazy_application(), "", **env)
+    assert result == invoke(app, "", **env)
+    assert f'"{expected}"' in result[1]
