@@ -263,7 +263,7 @@ def _reconcile(settings: Settings, app: Redrive) -> Settings:
                 f"{settings.origin(setting)} sets {setting} {display(configured)}, "
                 f"but {name} uses {display(app_value)}",
                 param=setting,
-                hint=f"pass the same {setting} to Redrive(), or set REDRIVE_{setting.upper()}, which both read",
+                hint=f"pass the same {setting} to Redrive(), or remove the {setting} setting",
             )
         if not settings.is_set(setting):
             settings = settings.with_value(setting, app_value, name)
