@@ -2,18 +2,32 @@
 
 from __future__ import annotations
 
+import asyncio
+import os
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
-from tests.acceptance.cli_rig import APP, call, environment, ok, write
+from tests.acceptance.cli_rig import environment, ok, write
+
+from redrive import Context, Permanent, Redrive
 
 RECORD_MODULES = """
 import atexit, pathlib, sys
 atexit.register(lambda: pathlib.Path("modules").write_text(" ".join(sys.modules)))
 from redrive.__main__ import main
 main()
+"""
+APP_WITH_FINALIZER = """
+import os
+from redrive import Redrive
+
+class Buffer:
+    def __del__(self, write=os.write):
+        write(2, b"finalized")
+
+app, buffer = Redrive(), Buffer()
 """
 OPTIONAL_FEATURES = (
     *("redrive.console", "redrive.api", "redrive.client", "redrive.simulation", "redrive.rehearsal"),
@@ -35,18 +49,21 @@ OPTIONAL_FEATURES = (
 @pytest.fixture
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.chdir(tmp_path)
+    for name in list(os.environ):
+        if name.startswith("REDRIVE_"):
+            monkeypatch.delenv(name)
     return tmp_path
 
 
-def imported_modules(folder: Path, *arguments: str, **env: str) -> set[str]:
-    subprocess.run(
-        [sys.executable, "-P", "-c", RECORD_MODULES, *arguments],
-        cwd=folder,
-        env=environment(**env),
-        stdout=subprocess.DEVNULL,
-        check=True,
-        timeout=60,
+def run_in_new_interpreter(folder: Path, *arguments: str, **env: str) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, "-P", "-c", RECORD_MODULES, *arguments]
+    return subprocess.run(
+        command, cwd=folder, env=environment(**env), capture_output=True, text=True, check=True, timeout=60
     )
+
+
+def imported_modules(folder: Path, *arguments: str, **env: str) -> set[str]:
+    run_in_new_interpreter(folder, *arguments, **env)
     return set((folder / "modules").read_text().split())
 
 
@@ -69,11 +86,17 @@ def test_top_level_imports_no_command_or_ledger(tmp_path: Path, arguments: list[
 @pytest.mark.parametrize("dialect", ["sqlite", "postgres"])
 def test_status_imports_only_its_own_command(folder: Path, dialect: str, request: pytest.FixtureRequest) -> None:
     url = "sqlite:///redrive.db" if dialect == "sqlite" else request.getfixturevalue("database")
-    write(folder, [("shop.py", APP), ("redrive.toml", f'ledger = "{url}"\n[retention]\ndelivered = "30d"\n')])
+    write(folder, [("redrive.toml", f'ledger = "{url}"\n[retention]\ndelivered = "30d"\n')])
     ok("init")
-    ok("enqueue", "work", '"permanent"', "--key", "a", "--destination", "crm")
-    assert call("worker", "--app", "shop:app", "--burst", cwd=folder, REDRIVE_LEDGER=url).code == 0
-    assert ok("status", "-o", "json").json["explanation"].startswith("idle"), "so failing destinations are queried"
+    with Redrive(url) as app:
+
+        @app.handler("charge")
+        async def charge(ctx: Context, payload: object) -> None:
+            raise Permanent("policy")
+
+        app.enqueue("charge", {}, key="order-1", destination="payments")
+        asyncio.run(app.work(burst=True))
+    assert ok("status", "-o", "json").json["dead_letters_open"]["count"] == 1
 
     modules = imported_modules(folder, "status", "-o", "json", "--config", "redrive.toml")
     assert {name for name in modules if name.startswith("redrive.cli.commands.")} == {"redrive.cli.commands.status"}
@@ -81,8 +104,7 @@ def test_status_imports_only_its_own_command(folder: Path, dialect: str, request
     assert modules & {*unused, *OPTIONAL_FEATURES} == set()
 
 
-def test_file_that_the_application_leaves_open_is_flushed_at_exit(folder: Path) -> None:
-    write(folder, [("shop.py", f'{APP}\nlog = open("log", "wb")\nlog.write(b"imported")\n')])
+def test_objects_of_the_application_are_finalized_at_exit(folder: Path) -> None:
+    write(folder, [("shop.py", APP_WITH_FINALIZER)])
     ok("init")
-    assert call("status", "--app", "shop:app", cwd=folder).code == 0
-    assert (folder / "log").read_text() == "imported"
+    assert run_in_new_interpreter(folder, "status", "--due", "--app", "shop:app").stderr == "finalized"

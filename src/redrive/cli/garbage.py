@@ -18,5 +18,5 @@ def reduce_collections() -> None:
 
 
 def restore_collections_at_exit() -> None:
-    """Collect at exit again. Call this before importing user code, which may rely on it to flush open files."""
+    """Collect at exit again. Call this before importing user code, whose finalizers may depend on it."""
     atexit.unregister(gc.freeze)
