@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from redrive.cli.binding import bind
+from redrive.cli.garbage import restore_collections_at_exit
 from redrive.cli.output import Output, OutputMode
 from redrive.config.settings import Settings, load
 from redrive.domain.actor import Actor, Role
@@ -212,6 +213,7 @@ class CliSession:
 
         if not self.out.is_table:
             warnings.simplefilter("ignore", UnitWarning)  # JSON output reserves stderr for one error document
+        restore_collections_at_exit()
         module_name, _, attribute = name.partition(":")
         cwd = str(Path.cwd())
         if cwd not in sys.path:
@@ -261,7 +263,7 @@ def _reconcile(settings: Settings, app: Redrive) -> Settings:
                 f"{settings.origin(setting)} sets {setting} {display(configured)}, "
                 f"but {name} uses {display(app_value)}",
                 param=setting,
-                hint=f"pass the same {setting} to Redrive(), or set REDRIVE_{setting.upper()}, which both read",
+                hint=f"pass the same {setting} to Redrive(), or remove the {setting} setting",
             )
         if not settings.is_set(setting):
             settings = settings.with_value(setting, app_value, name)
