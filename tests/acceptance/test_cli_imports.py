@@ -100,7 +100,7 @@ def test_status_imports_only_its_own_command(folder: Path, dialect: str, request
 
     modules = imported_modules(folder, "status", "-o", "json", "--config", "redrive.toml")
     assert {name for name in modules if name.startswith("redrive.cli.commands.")} == {"redrive.cli.commands.status"}
-    unused = {"psycopg" if dialect == "sqlite" else "sqlite3"}
+    unused = {"psycopg" if dialect == "sqlite" else "sqlite3", "sqlalchemy", "redrive.cleanup", "redrive.bridge"}
     assert modules & {*unused, *OPTIONAL_FEATURES} == set()
 
 

@@ -218,3 +218,20 @@ def test_deliveries_are_found_by_key_or_event_id(harness: LedgerHarness) -> None
     event = next(view.event_id for view in matches if view.event_id)
     assert [view.handler for view in operations.find_by_key(event, ["acme"])] == ["webhook"]
     assert operations.find_by_key(event, ["zoe"]) == operations.find_by_key("A-2", ["acme", "zoe"]) == []
+
+
+def test_failing_destinations_have_affected_deliveries_in_the_window(harness: LedgerHarness) -> None:
+    def fail(destination: str) -> None:
+        for number in range(6):
+            harness.attempt(REFUSED, harness.enqueue(f"{destination} {number}", destination=destination).seq)
+
+    fail("old")
+    harness.pass_time(2 * HOUR)
+    fail("new")
+    overview = Overview(harness.ledger)
+    for window_us, expected in ((HOUR, ["new"]), (3 * HOUR, ["new", "old"])):
+        failing = [health.destination for health in overview.failing(window_us)]
+        assert failing == [health.destination for health in overview.situation(window_us).standings] == expected
+    assert overview.failing(3 * HOUR, tenant="zoe") == []
+    harness.change("UPDATE @dead_letter SET state = 'discarded' WHERE destination = 'new'")
+    assert [health.destination for health in overview.failing(3 * HOUR)] == ["old"]

@@ -28,28 +28,28 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass, field, fields, replace
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any, Final, NamedTuple, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
 import redrive.config.parsers as types
-from redrive.bridge.settings import QueueSettings, parse_queues
-from redrive.cleanup.options import parse_policies
-from redrive.cleanup.policy import RetentionPolicy
 from redrive.config.limits import parse_breaker, parse_limits
 from redrive.config.parsers import MIB, InvalidSetting, Setting, setting
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, Limit
 from redrive.domain.options import errors_at
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.domain.schedule import Schedule
 from redrive.domain.spelling import closest_name, did_you_mean
 from redrive.domain.toml import decode_toml, parse_toml
 from redrive.domain.values import check_label
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.queues.url import DATABASE
-from redrive.scheduling.definition import parse_schedules
 from redrive.webhooks.guard import AddressPolicy
 from redrive.worker.settings import WorkerSettings
+
+if TYPE_CHECKING:
+    from redrive.bridge.settings import QueueSettings
+    from redrive.cleanup.policy import RetentionPolicy
+    from redrive.domain.schedule import Schedule
 
 FILE: Final = "redrive.toml"
 DEFAULT: Final = "default"
@@ -93,6 +93,24 @@ def default_actor() -> str:
         return check_label(f"{getpass.getuser()}@{socket.gethostname()}", "actor")
     except (InvalidInput, ImportError, KeyError, OSError):  # no such account, or an unprintable name
         return f"uid-{os.getuid()}@localhost"
+
+
+def _parse_schedules(table: Mapping[str, Any]) -> Mapping[str, Schedule]:
+    from redrive.scheduling.definition import parse_schedules
+
+    return parse_schedules(table)
+
+
+def _parse_policies(table: Mapping[str, Any]) -> Mapping[str, RetentionPolicy]:
+    from redrive.cleanup.options import parse_policies
+
+    return parse_policies(table)
+
+
+def _parse_queues(table: Mapping[str, Any]) -> Mapping[str, QueueSettings]:
+    from redrive.bridge.settings import parse_queues
+
+    return parse_queues(table)
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,15 +183,15 @@ class Settings:
     breaker: BreakerRules = setting(
         BreakerRules, types.table(parse_breaker), "Circuit breaker settings.", worker="breaker"
     )
-    schedules: Mapping[str, Schedule] | None = setting(None, types.table(parse_schedules, "timing"), "Recurring jobs.")
+    schedules: Mapping[str, Schedule] | None = setting(None, types.table(_parse_schedules, "timing"), "Recurring jobs.")
     recovery: RecoveryRules = setting(
         RecoveryRules, types.table(RecoveryRules.parse), "Replay limits and approval rules."
     )
     cleanup: Mapping[str, RetentionPolicy] | None = setting(
-        None, types.table(parse_policies, "table"), "Cleanup policies for your own database tables."
+        None, types.table(_parse_policies, "table"), "Cleanup policies for your own database tables."
     )
     queues: Mapping[str, QueueSettings] | None = setting(
-        None, types.table(parse_queues, "kind"), "Queues on RabbitMQ, SQS, Redis streams or BullMQ."
+        None, types.table(_parse_queues, "kind"), "Queues on RabbitMQ, SQS, Redis streams or BullMQ."
     )
     tenant: str = setting(
         "default",

@@ -6,7 +6,7 @@ All queries are bounded and use one snapshot. If a tenant is given, other tenant
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Final
 
@@ -16,14 +16,20 @@ from redrive.domain.ports import LIVE_US
 from redrive.domain.release import ReplayState
 from redrive.insight import destination_health
 from redrive.insight.destination_health import ResponseSummary, TimeBucket
-from redrive.insight.situation import DestinationSummary, HealthLevel, OverallStatus, SystemSummary
+from redrive.insight.situation import (
+    DestinationSummary,
+    FailingDestination,
+    HealthLevel,
+    OverallStatus,
+    SystemSummary,
+    is_incident,
+)
 from redrive.insight.stuck import LONG_US, stuck, unserved
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gates, pauses
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.limits.pauses import gate_of
-from redrive.ledger.queries import search
-from redrive.ledger.queries.filters import DeadLetterFilter
+from redrive.ledger.queries.criteria import DeadLetterFilter
 from redrive.ledger.records import NONE, Count, DeadLetterCount, PauseView
 from redrive.ledger.statements import ledger_now, sql, steady
 from redrive.ledger.stats import fleet, load
@@ -63,6 +69,21 @@ class Overview:
         def query(tx: Tx) -> SystemSummary:
             now = ledger_now(tx, estimate)
             return _Snapshot(tx, now, tenant, now - window_us).situation()
+
+        return self._ledger.read_sync(query)
+
+    def failing(self, window_us: int, *, tenant: str | None = None) -> list[FailingDestination]:
+        """Return the failing destinations of :meth:`situation` that have affected deliveries, worst first."""
+        estimate = self._ledger.estimate()
+
+        def query(tx: Tx) -> list[FailingDestination]:
+            now = ledger_now(tx, estimate)
+            snapshot = _Snapshot(tx, now, tenant, now - window_us, count_dead=_count_recent_dead)
+            return [
+                FailingDestination(health.destination, health.name, health.since_at)
+                for health in snapshot.ranked(snapshot.known)
+                if is_incident(health.destination, health.does, health.waits + health.total)
+            ]
 
         return self._ledger.read_sync(query)
 
@@ -120,8 +141,27 @@ class Overview:
         return self._ledger.read_sync(query)
 
 
+def _count_dead(tx: Tx, filters: DeadLetterFilter) -> list[DeadLetterCount]:
+    from redrive.ledger.queries import search
+
+    return search.count_dead(tx, filters)
+
+
+def _count_recent_dead(tx: Tx, filters: DeadLetterFilter) -> list[DeadLetterCount]:
+    """Count by ``since`` and ``tenant`` only. Static SQL spares ``redrive status`` the import of SQLAlchemy."""
+    return [DeadLetterCount(*row) for row in tx.rows(sql("overview_recent_dead"), (filters.since or 0, filters.tenant))]
+
+
 class _Snapshot:
-    def __init__(self, tx: Tx, now: int, tenant: str | None, since: int, only: str | None = None) -> None:
+    def __init__(
+        self,
+        tx: Tx,
+        now: int,
+        tenant: str | None,
+        since: int,
+        only: str | None = None,
+        count_dead: Callable[[Tx, DeadLetterFilter], list[DeadLetterCount]] = _count_dead,
+    ) -> None:
         self.tx, self.now, self.tenant, self.since = tx, now, tenant, since
         self.rows = {row.destination_id: row for row in destinations_table.listed(tx, tenant)}
         self.gates = {view.name: view for view in gates.every(tx, now) if view.kind == GateKind.DESTINATION.label}
@@ -132,7 +172,7 @@ class _Snapshot:
         self.dead: dict[str, dict[str, int]] = {}
         self.newest: dict[str, int] = {}
         self.chosen = DeadLetterFilter(tenant=tenant, destination=only, since=since or None)
-        for group in search.count_dead(tx, self.chosen):
+        for group in count_dead(tx, self.chosen):
             by_category = self.dead.setdefault(group.destination, {})
             by_category[group.category] = by_category.get(group.category, 0) + group.count
             self.newest[group.destination] = max(self.newest.get(group.destination, 0), group.newest_at)
@@ -164,6 +204,8 @@ class _Snapshot:
         return {dst_id for dst_id, row in self.rows.items() if not row.removed} | self.dead.keys() | self.live.keys()
 
     def situation(self) -> SystemSummary:
+        from redrive.ledger.queries import search
+
         all_health = self.standings(self.known)
         problems = [health for health in all_health if health.does or health.total]
         success_times = [
@@ -256,14 +298,10 @@ class _Snapshot:
         return count, False, None if oldest_at is None else self.now - oldest_at, running, has_deliveries, ()
 
     def standings(self, destination_ids: Iterable[str]) -> list[DestinationSummary]:
-        """Return the health of the given destinations, worst first."""
-        ordered_ids = sorted(
-            destination_ids,
-            key=lambda dst_id: (-sum(self.dead.get(dst_id, {}).values()), -self.live.get(dst_id, (0,))[0], dst_id),
-        )
-        results = [
-            self._assess_destination(dst_id, assess=index < _MAX_ASSESSED) for index, dst_id in enumerate(ordered_ids)
-        ]
+        """Return :meth:`ranked`, with counts of the dead letters that took effect or may have."""
+        from redrive.ledger.queries import search
+
+        results = self.ranked(destination_ids)
         if sum(sum(counts.values()) for counts in self.dead.values()) <= _MAX_INSPECTED:
             unknown_counts = _sum_by_destination(search.count_dead(self.tx, replace(self.chosen, ambiguous=True)))
             applied_counts = _sum_by_destination(search.count_dead(self.tx, self.chosen, applied=True))
@@ -275,6 +313,17 @@ class _Snapshot:
                 error_filter = replace(self.chosen, handler=WEBHOOK, ambiguous=True, response_lost=False)
                 error_counts = _sum_by_destination(search.count_dead(self.tx, error_filter))
                 results = [replace(health, error_responses=error_counts[health.destination]) for health in results]
+        return results
+
+    def ranked(self, destination_ids: Iterable[str]) -> list[DestinationSummary]:
+        """Return the health of the given destinations, worst first."""
+        ordered_ids = sorted(
+            destination_ids,
+            key=lambda dst_id: (-sum(self.dead.get(dst_id, {}).values()), -self.live.get(dst_id, (0,))[0], dst_id),
+        )
+        results = [
+            self._assess_destination(dst_id, assess=index < _MAX_ASSESSED) for index, dst_id in enumerate(ordered_ids)
+        ]
         # A longer history can show that one of the worst has recovered, which moves another up.
         rechecked: set[str] = set()
         while True:
@@ -292,10 +341,7 @@ class _Snapshot:
         """Reassess a failing destination with a larger sample, which includes the first failure and older retries."""
         if health.does < HealthLevel.BREAKER or health.answers is None:
             return health
-        reassessed = self._assess_destination(health.destination, assess=True, deliveries=_HISTORY)
-        return replace(
-            reassessed, in_doubt=health.in_doubt, applied=health.applied, error_responses=health.error_responses
-        )
+        return self._assess_destination(health.destination, assess=True, deliveries=_HISTORY)
 
     def _assess_destination(self, destination: str, *, assess: bool, deliveries: int = _SAMPLE) -> DestinationSummary:
         row, gate = self.rows.get(destination), self.gates.get(destination)

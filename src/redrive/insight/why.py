@@ -22,7 +22,7 @@ from redrive.insight import capacity, explanation
 from redrive.insight.explanation import Explanation
 from redrive.insight.overview import Overview
 from redrive.insight.reasons import StateReason, at, of_delivery, of_gate, parse, planned
-from redrive.insight.situation import FailingDestination, is_incident
+from redrive.insight.situation import FailingDestination
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.credentials import refused, sharing
@@ -200,11 +200,7 @@ class Insight:
     @operation(Role.VIEWER, "view destinations", BY_TENANT)
     def failing_destinations(self, *, actor: str = "library") -> list[FailingDestination]:
         """List failing destinations with waiting deliveries or dead letters from the last day, worst first."""
-        return [
-            FailingDestination(health.destination, health.name, health.since_at)
-            for health in Overview(self._ledger).situation(DAY, tenant=lookup.only_tenant(actor)).standings
-            if is_incident(health.destination, health.does, health.waits + health.total)
-        ]
+        return Overview(self._ledger).failing(DAY, tenant=lookup.only_tenant(actor))
 
     @operation(Role.VIEWER, "view statistics", endpoint=get("/figures", "show_figures"))
     def statistics(self, window_us: int = WINDOW_US, *, actor: str = "library") -> FleetStatistics:

@@ -60,6 +60,17 @@ FROM (
 CROSS JOIN attempt a ON a.seq = d.seq
 WHERE a.ended_at >= ?3 AND a.flags & 128 = 0
 
+-- name: overview_recent_dead
+-- Counts of the open dead letters since a time. Keys follow time to within ten minutes, so the scan starts after the
+-- newest dead letter that is older than that. $1 since $2 tenant, or NULL for all
+SELECT destination, cause, category, count(*), min(died_at), max(died_at)
+FROM {schema}.dead_letter
+WHERE dead_letter > coalesce(
+    (SELECT dead_letter FROM {schema}.dead_letter WHERE died_at < $1::bigint - 600000000 ORDER BY dead_letter DESC LIMIT 1), -1
+  )
+  AND state = 'open' AND died_at >= $1::bigint AND ($2::text IS NULL OR tenant = $2::text)
+GROUP BY destination, cause, category
+
 -- name: overview_went_out
 -- Release time and state of a replay's latest items. $1 redrive $2 the replay's cursor $3 limit
 SELECT g.opened_at, i.state
