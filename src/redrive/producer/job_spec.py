@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import secrets
+import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import lru_cache
 from typing import Any, Final, get_args
 
-from redrive.domain import identity
+from redrive.domain import identity, keyless
 from redrive.domain.delivery import HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT, payload_hash
 from redrive.domain.handlers import SWEEP, WEBHOOK
@@ -94,9 +95,11 @@ def prepare(
             hint="raise max_payload_bytes, or enqueue a reference to the data",
         )
     if key is UNIQUE:
-        key = secrets.token_bytes(16)
+        key = delivery_id = keyless.generated_id(time.time_ns(), secrets.token_bytes(keyless.RANDOM_BYTES))
+    else:
+        delivery_id = identity.delivery_id(name, tenant, key)
     delivery = NewDelivery(  # positional arguments are faster
-        identity.delivery_id(name, tenant, key),
+        delivery_id,
         name,
         tenant,
         destination,

@@ -31,7 +31,7 @@ def purge(session: CliSession, dry_run: DryRun = False, limit: Limit = None, rea
     """Delete finished deliveries past their retention period.
 
     Uses the retention setting, which workers also apply about once an hour. Safe while workers run. Open dead letters
-    are never deleted. A deleted delivery leaves a tombstone, so that its key is still deduplicated.
+    are never deleted. A deleted delivery with a key leaves a tombstone, so that the key is still deduplicated.
 
     Example: redrive purge --retention delivered=90d --dry-run
     """
@@ -72,5 +72,8 @@ def _summary(result: PurgeCounts) -> str:
     text = plural(result.deliveries, "delivery") + (f" ({', '.join(state_counts)})" if state_counts else "")
     if result.events:
         text += f", the payload of {plural(result.events, 'event')}"
+    for count, noun in ((result.workers, "worker record"), (result.replays, "replay"), (result.pauses, "pause")):
+        if count:
+            text += f", {plural(count, noun)}"
     tombstones = result.identities_forgotten + result.events_forgotten
     return text + (f", and {plural(tombstones, 'tombstone')}" if tombstones else "")

@@ -1,4 +1,4 @@
-"""Ledger retention: delete old finished deliveries and keep a tombstone of each for deduplication.
+"""Ledger retention: delete old finished deliveries and keep a tombstone of each keyed one for deduplication.
 
 Each delivery is deleted atomically, and never while it is unfinished or has an open dead letter. A read-only scan
 visits deliveries in enqueue order, one span (range of seqs) at a time. Expired deliveries are deleted in short
@@ -19,6 +19,8 @@ from redrive.domain.delivery import Disposition
 from redrive.domain.units import DAY
 from redrive.errors import InvalidInput, RedriveError
 from redrive.ledger.base import Ledger
+from redrive.ledger.maintenance.deletion import delete_deliveries, delete_events
+from redrive.ledger.maintenance.records import RecordPurge
 from redrive.ledger.statements import ledger_now, sql, steady
 from redrive.ledger.tables import schedules
 from redrive.ledger.tables.audit import append_audit
@@ -33,20 +35,6 @@ PURGED: Final = "retention.purged"
 _SPAN: Final = 2000
 _MAX_TRANSACTION_US: Final = DAY
 """Minimum age of a span before its summary is stored. No producer's transaction is assumed to stay open this long."""
-_DELETE_STATEMENTS: Final = (
-    "purge_attempt",
-    "purge_generation",
-    "purge_dead_letter",
-    "purge_transition",
-    "purge_repeat",
-    "purge_repeat_count",
-    "purge_pending_key",
-    "purge_result",
-    "purge_progress",
-    "purge_state",
-    "purge_delivery",
-)
-"""The statements that delete a delivery, child rows first."""
 _MAX_BIGINT: Final = 2**63 - 1
 _NEVER: Final = -1
 
@@ -123,6 +111,7 @@ class _PurgeRun:
         self.cuts = {state: self._cutoff(rules.of(state)) for state in ENDED}
         self.youngest = self._cutoff(rules.shortest)
         """Latest enqueue time that an expired delivery can have."""
+        self.records = RecordPurge(ledger, rules, self.now, chunk, dry_run=dry_run)
 
     def _read_cursors(self, tx: Tx) -> tuple[int, int, int]:
         _, event_after, _, _, frontier, _ = tx.rows(sql("retention_state"))[0]
@@ -139,6 +128,9 @@ class _PurgeRun:
             events_forgotten=self.events_forgotten,
             more=self.more,
             dry_run=self.dry_run,
+            workers=self.records.counts["workers"],
+            replays=self.records.counts["replays"],
+            pauses=self.records.counts["pauses"],
         )
 
     def steps(self) -> Iterator[None]:
@@ -150,6 +142,8 @@ class _PurgeRun:
         if self.rules.identity is not None:
             yield from self._purge_tombstones()
             yield from self._purge_schedule_history()
+        if self.rules.delivered is not None and not self.more:
+            yield from self.records.steps()
 
     # Deliveries.
 
@@ -221,7 +215,7 @@ class _PurgeRun:
             tx.rows(sql("purge_begin"))
             locked = tx.rows(sql("purge_lock"), (int_array(tx, expected_states),))
             deletable = [row for row in locked if row[1] == expected_states[row[0]]]
-            purged_events = _delete_deliveries(tx, now, deletable) if deletable else 0
+            purged_events = delete_deliveries(tx, now, [row[0] for row in deletable]) if deletable else 0
             tx.rows(sql("purge_end"))
             return len(deletable)
 
@@ -265,8 +259,7 @@ class _PurgeRun:
             nonlocal purged_count
             steady(tx)
             tx.rows(sql("purge_begin"))
-            tx.rows(sql("purge_event_lock"), (int_array(tx, events),))  # a backfill may be adding a delivery
-            purged_count = tx.run(sql("purge_event"), (int_array(tx, events), now))
+            purged_count = delete_events(tx, now, events)
             tx.rows(sql("purge_end"))
             return tx.run(sql("retention_events_passed"), (old_cursor, new_cursor))
 
@@ -366,18 +359,3 @@ class _Span:
     def summary(self, last: int) -> tuple[int | None, ...]:
         """Build the row that records this scanned range's bounds, unfinished work and oldest remaining deliveries."""
         return (self._after, last, self._run.now, self._unfinished, *(self._oldest.get(state) for state in ENDED))
-
-
-def _delete_deliveries(tx: Tx, now: int, rows: list[Row]) -> int:
-    """Replace deliveries with tombstones and return the number of event payloads deleted."""
-    seqs = int_array(tx, (row[0] for row in rows))
-    events = {row[2] for row in rows if row[2] is not None}
-    event_array = int_array(tx, sorted(events))
-    if events:
-        tx.rows(sql("purge_event_lock"), (event_array,))
-    tx.run(sql("purge_identity"), (seqs, now))
-    for statement in _DELETE_STATEMENTS:
-        tx.run(sql(statement), (seqs,))
-    purged_events = tx.run(sql("purge_event"), (event_array, now)) if events else 0
-    tx.run(sql("retention_count"), (len(rows), 0))
-    return purged_events

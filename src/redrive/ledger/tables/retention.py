@@ -5,7 +5,7 @@ letter, unless it has an open dead letter. An event's payload is deleted with it
 deliveries use the ``delivered`` period, with a minimum of one day.
 
 A tombstone with the ID and payload hash keeps deduplicating for the ``identity`` period. After that, the same
-idempotency key creates a new delivery.
+idempotency key creates a new delivery. Keyless work leaves no tombstone.
 """
 
 from __future__ import annotations
@@ -156,6 +156,12 @@ class PurgeCounts(Record):
     more: bool = False
     """Whether the purge reached its limit or was stopped, so that expired rows may remain."""
     dry_run: bool = False
+    workers: int = 0
+    """Number of old worker records deleted."""
+    replays: int = 0
+    """Number of finished replays deleted."""
+    pauses: int = 0
+    """Number of ended pauses deleted."""
 
     @property
     def deliveries(self) -> int:
@@ -165,7 +171,8 @@ class PurgeCounts(Record):
     @property
     def anything(self) -> bool:
         """Whether the ledger was, or would be, changed."""
-        return bool(self.deliveries or self.events or self.identities_forgotten or self.events_forgotten)
+        tombstones = self.identities_forgotten + self.events_forgotten
+        return any((self.deliveries, self.events, tombstones, self.workers, self.replays, self.pauses))
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,0 +1,88 @@
+"""Ledger retention of the records of workers, replays and pauses that no remaining delivery refers to.
+
+Retry policies are not deleted. A producer's open transaction can refer to one without locking it.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Final
+
+from redrive.domain.units import DAY, SECOND
+from redrive.ledger.base import Ledger
+from redrive.ledger.maintenance.election import take_turn
+from redrive.ledger.maintenance.gate_cleaner import HISTORY_US
+from redrive.ledger.statements import sql, steady
+from redrive.ledger.tables.retention import RetentionRules
+from redrive.ledger.tx import Row, Tx, int_array
+
+_PAGE: Final = 2000
+_HEARTBEAT_MARGIN_US: Final = DAY
+"""A worker is assumed to claim nothing this long after its last heartbeat."""
+
+
+class RecordPurge:
+    """One run over the records that are older than every delivery retention period, and than 90 days."""
+
+    def __init__(self, ledger: Ledger, rules: RetentionRules, now: int, chunk: int, *, dry_run: bool) -> None:
+        self._ledger = ledger
+        self._now = now
+        self._cutoff = now - max(rules.longest, HISTORY_US)
+        self._chunk = chunk
+        self._dry_run = dry_run
+        self.counts: Counter[str] = Counter()
+        """The number of deleted ``workers``, ``replays`` and ``pauses``."""
+
+    def steps(self) -> Iterator[None]:
+        """Delete the records, yielding after each transaction."""
+        yield from self._purge_numbered("pauses", [row[0] for row in self._read("old_pauses", self._cutoff)])
+        workers = {row[0] for row in self._read("old_workers", self._cutoff)}
+        replays = [row[0] for row in self._read("old_replays", self._cutoff)]
+        # Looking for references reads every old delivery that is still kept, so do it only once a day.
+        if (workers or replays) and (self._dry_run or take_turn(self._ledger, "retention of records", DAY / SECOND)):
+            yield from self._purge_replays(replays)
+            yield from self._purge_workers(workers)
+
+    def _purge_replays(self, replays: list[int]) -> Iterator[None]:
+        for replay in replays:
+            if self._read("old_replay_used", replay)[0][0]:
+                continue
+            while not self._dry_run and self._delete("purge_replay_items", replay, self._chunk) == self._chunk:
+                yield
+            self.counts["replays"] += 1 if self._dry_run else self._delete("purge_replay", replay)
+            yield
+
+    def _purge_workers(self, workers: set[int]) -> Iterator[None]:
+        """Delete the workers that no delivery names. Only deliveries enqueued before the cutoff can name one."""
+        after = 0
+        while workers and (page := self._read("old_workers_page", after, _PAGE)):
+            # A time in the future comes from a clock that was ahead, and says nothing about later rows.
+            if all(self._cutoff + _HEARTBEAT_MARGIN_US < queued_at <= self._now for _, queued_at in page):
+                break
+            workers -= {row[0] for row in self._read("old_workers_used", after, page[-1][0])}
+            after = page[-1][0]
+            yield
+        yield from self._purge_numbered("workers", sorted(workers))
+
+    def _purge_numbered(self, kind: str, numbers: list[int]) -> Iterator[None]:
+        for start in range(0, len(numbers), self._chunk):
+            batch = numbers[start : start + self._chunk]
+            statement = "purge_workers" if kind == "workers" else "purge_pauses"
+            self.counts[kind] += len(batch) if self._dry_run else self._delete(statement, batch, self._cutoff)
+            yield
+
+    def _read(self, statement: str, *params: int) -> list[Row]:
+        rows: list[Row] = self._ledger.read_sync(lambda tx: tx.rows(sql(statement), params))
+        return rows
+
+    def _delete(self, statement: str, *params: int | list[int]) -> int:
+        def operation(tx: Tx, now: int) -> int:
+            steady(tx)
+            tx.rows(sql("purge_begin"))
+            values = tuple(int_array(tx, param) if isinstance(param, list) else param for param in params)
+            deleted_count = tx.run(sql(statement), values)
+            tx.rows(sql("purge_end"))
+            return deleted_count
+
+        return self._ledger.transact_sync(operation, "purge")
