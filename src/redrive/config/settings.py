@@ -223,6 +223,11 @@ class Settings:
     exclude_handler: tuple[str, ...] = setting(
         (), types.HANDLERS, "Do not run these handlers: names or patterns.", worker="exclude_handlers"
     )
+    default_retention: RetentionRules | None = setting(
+        None,
+        types.RETENTION,
+        "Retention periods to use if neither ``retention`` nor the application sets any. Written by ``redrive init``.",
+    )
 
     def origin(self, name: str) -> str:
         """Return the source of a setting's value: an option, a variable, a file and table, or ``default``."""
@@ -316,6 +321,7 @@ def load(
             if key not in values:
                 values[key] = value
                 origins[key] = layer.where(key)
+    values.setdefault("retention", values.get("default_retention"))  # without an origin, so the application's wins
     return Settings(**values, origins=MappingProxyType(origins))
 
 

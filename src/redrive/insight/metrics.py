@@ -8,6 +8,7 @@ Format: https://prometheus.io/docs/instrumenting/exposition_formats/#text-based-
 
 from __future__ import annotations
 
+import math
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -16,11 +17,14 @@ from typing import Final, Protocol
 from redrive import __version__
 from redrive.domain.metrics import ATTEMPT_S, COMPLETION_S, SUM, SweepBacklog, WorkerCounter, bucket_names
 from redrive.domain.release import ReplayState
+from redrive.insight.storage import read_storage
 from redrive.ledger.base import Ledger
 from redrive.ledger.stats import gauges
 from redrive.ledger.stats.gauges import Gauges
+from redrive.ledger.stats.storage import LedgerStorage
 from redrive.ledger.tables import counters
 from redrive.ledger.tables.counters import CounterRow
+from redrive.ledger.tables.retention import RetentionRules
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 Labels = Mapping[str, str]
@@ -48,6 +52,7 @@ def exposition(
     ledger: Ledger,
     backlogs: Callable[[], Mapping[str, SweepBacklog | None]] = dict,
     queues: Callable[[], Sequence[QueueGauges]] = tuple,
+    retention: RetentionRules | None = None,
 ) -> str:
     """Render all metrics. Blocks for a few ledger queries, whose cost does not grow with the ledger."""
     started_at = time.perf_counter()
@@ -57,6 +62,7 @@ def exposition(
     _add_pause_metrics(page, snapshot)
     _add_replay_metrics(page, snapshot)
     _add_counters(page, snapshot, totals)
+    _add_storage_metrics(page, read_storage(ledger, retention))
     _add_sweep_metrics(page, backlogs())
     _add_queue_metrics(page, queues())
     page.gauge(
@@ -103,7 +109,8 @@ class _ExpositionBuilder:
 
     def _add_sample(self, name: str, labels: Labels, value: float) -> None:
         label_text = ",".join(f'{label}="{text.translate(_ESCAPES)}"' for label, text in labels.items())
-        self._lines.append(f"{name}{{{label_text}}} {value!r}" if label_text else f"{name} {value!r}")
+        number = "+Inf" if value == math.inf else repr(value)
+        self._lines.append(f"{name}{{{label_text}}} {number}" if label_text else f"{name} {number}")
 
 
 def _add_delivery_metrics(page: _ExpositionBuilder, snapshot: Gauges) -> None:
@@ -185,6 +192,26 @@ def _add_replay_metrics(page: _ExpositionBuilder, snapshot: Gauges) -> None:
     )
     rate = sum(replay.per_second for replay in snapshot.releases if replay.state is ReplayState.RELEASING)
     page.gauge("redrive_release_rate_limit", "Combined rate limit of running replays, in deliveries per second", rate)
+
+
+def _add_storage_metrics(page: _ExpositionBuilder, storage: LedgerStorage) -> None:
+    page.gauge("redrive_ledger_size_bytes", "Size of the ledger on disk", storage.size)
+    page.gauge("redrive_ledger_daily_growth_bytes", "Estimated size of a day's new deliveries", storage.daily_growth)
+    page.gauge(
+        "redrive_ledger_eventual_size_bytes",
+        "Estimated size at which retention deletes as much as is added; +Inf if a retention period is missing",
+        math.inf if storage.eventual_size is None else storage.eventual_size,
+    )
+    if not storage.old_snapshots:
+        return
+    page.gauge(
+        "redrive_old_snapshot_age_transactions",
+        "Age of each old snapshot that blocks VACUUM, by its holder",
+        [
+            ({"kind": holder.kind, "holder": holder.name, "pid": str(holder.pid or "")}, holder.transactions)
+            for holder in storage.old_snapshots
+        ],
+    )
 
 
 def _add_sweep_metrics(page: _ExpositionBuilder, backlogs: Mapping[str, SweepBacklog | None]) -> None:

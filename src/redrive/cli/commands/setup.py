@@ -6,6 +6,7 @@ import asyncio
 import platform
 import sqlite3
 from collections.abc import Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -44,10 +45,13 @@ def init(session: CliSession) -> int | None:
     """Create the ledger, the database that stores deliveries.
 
     The ledger is one SQLite file or one PostgreSQL schema. It records its environment name, and commands configured for
-    another environment refuse to use it.
+    another environment refuse to use it. In a project without a configuration file, creating a ledger also writes
+    redrive.toml with a retention period of 30 days.
 
     Example: redrive init --ledger postgresql://app@localhost/shop --environment production
     """
+    from redrive.config.settings import FILE
+    from redrive.config.starter import has_config_file, write_starter
     from redrive.ledger import opening
 
     app = session.app()
@@ -55,6 +59,8 @@ def init(session: CliSession) -> int | None:
     pending_migrations = opening.pending(app.url).held
     path = opening.path(app.url)
     created = any(migration.version == 1 for migration in migrations)
+    needs_retention = created and app.retention is None
+    wrote_config = needs_retention and not has_config_file(session.settings) and write_starter(Path.cwd())
     if not session.out.is_table:
         session.out.document(
             {
@@ -64,6 +70,7 @@ def init(session: CliSession) -> int | None:
                 "steps": [migration.label for migration in migrations],
                 "pending": [migration.label for migration in pending_migrations],
                 "created": created,
+                "config_written": FILE if wrote_config else None,
             }
         )
         return 0
@@ -76,6 +83,12 @@ def init(session: CliSession) -> int | None:
         )
     else:
         session.out.line(f"ledger {location} already exists for environment {app.environment!r}; nothing was changed")
+    if wrote_config:
+        session.out.note(f"wrote {FILE}: finished deliveries are deleted after 30 days, or 90 if dead-lettered")
+    elif needs_retention:
+        session.out.note(
+            f'the ledger keeps every delivery; to limit its size, set retention.delivered = "30d" in {FILE}'
+        )
     _note_pending_migrations(session, pending_migrations)
     session.out.note("next, to send webhooks:")
     session.out.note("  redrive destination add orders https://example.com/hooks --generate-secret orders.secret")
@@ -137,10 +150,11 @@ def _note_pending_migrations(session: CliSession, migrations: Sequence[SchemaMig
 
 
 def check(session: CliSession) -> int | None:
-    """Check the ledger's connection, schema, settings, clock and privileges, and the configured queues.
+    """Check the ledger's connection, schema, settings, size, clock and privileges, and the configured queues.
 
     Suggests a fix for each problem and changes nothing. Exits with 1 if a check fails.
     """
+    from redrive.insight.storage import check_storage
     from redrive.ledger import opening
     from redrive.webhooks.secret_checks import check_expiry
 
@@ -148,6 +162,8 @@ def check(session: CliSession) -> int | None:
     app = session.app(handlers=has_consumers)
     findings = [*opening.look(app.url, app.environment), retention(app.retention), _check_ca_certificates()]
     if all(finding.state != "failed" for finding in findings):
+        if session.selected_tenant is None:
+            findings += check_storage(app.ledger, app.retention)
         findings += check_expiry(app.ledger)
     if app.mechanism != DATABASE:
         findings.append(asyncio.run(broker.check(app.mechanism, app.environment)))

@@ -1,4 +1,4 @@
-"""The workers page."""
+"""The workers page, which also shows the ledger's size."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from redrive.console.pages.home import Headline
 from redrive.console.request_context import UserContext
 from redrive.domain.actor import Role, permit
 from redrive.insight.overview import Overview
+from redrive.insight.storage import read_storage, size_text
 from redrive.insight.why import Insight
 from redrive.ledger.stats.fleet import ListedWorker
 
@@ -62,6 +63,8 @@ def listed(visit: UserContext) -> Response:
         next_run=min(next_runs, default=None),
         sign=sign,
         lost=silent_worker,
+        storage=read_storage(visit.app.ledger, visit.app.retention),
+        size_text=size_text,
     )
 
 

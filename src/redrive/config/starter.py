@@ -1,0 +1,32 @@
+"""The configuration file that ``redrive init`` writes for a new project."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+from redrive.config.settings import FILE, Settings
+
+STARTER: Final = """\
+# How long the ledger keeps finished deliveries, unless the `retention` setting or your application says otherwise.
+# Unfinished deliveries, open dead letters and the audit log are never deleted.
+default_retention.delivered = "30d"
+default_retention.no_op = "30d"
+default_retention.cancelled = "30d"
+default_retention.dead = "90d"
+"""
+
+
+def has_config_file(settings: Settings) -> bool:
+    """Return whether any setting comes from a file. Such a project may already have other ledgers."""
+    return any(not origin.startswith(("flag ", "env ", "app ")) for origin in settings.origins.values())
+
+
+def write_starter(directory: Path) -> bool:
+    """Create the configuration file in ``directory``. Return False if it exists or cannot be written."""
+    try:
+        with (directory / FILE).open("x", encoding="utf-8") as file:
+            file.write(STARTER)
+    except OSError:
+        return False
+    return True

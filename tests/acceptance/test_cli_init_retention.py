@@ -1,0 +1,55 @@
+"""``redrive init`` gives a new project a retention period, and changes nothing for an existing one."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+from tests.acceptance.cli_rig import ok
+
+from redrive import Redrive
+from redrive.config.settings import load
+from redrive.domain.units import DAY
+from redrive.ledger.tables.retention import RetentionRules
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    for name in [name for name in os.environ if name.startswith("REDRIVE_")]:
+        monkeypatch.delenv(name)
+
+
+def test_new_project_gets_a_period_for_every_final_state() -> None:
+    assert ok("init", "-o", "json").json["config_written"] == "redrive.toml"
+    assert load().retention == RetentionRules(delivered=30 * DAY, no_op=30 * DAY, dead=90 * DAY, cancelled=30 * DAY)
+    (size,) = [check for check in ok("check", "-o", "json").json["checks"] if check["check"] == "size"]
+    assert (size["state"], size["advice"]) == ("ok", None)
+
+
+def test_existing_ledger_gets_no_retention() -> None:
+    app = Redrive()
+    app.init()
+    app.close()
+    assert ok("init", "-o", "json").json["config_written"] is None
+    assert load().retention is None
+
+
+@pytest.mark.parametrize(("name", "text"), [("redrive.toml", ""), ("pyproject.toml", "[tool.redrive]\nslots = 5\n")])
+def test_existing_configuration_gets_no_retention(tmp_path: Path, name: str, text: str) -> None:
+    (tmp_path / name).write_text(text)
+    assert ok("init", "-o", "json").json["config_written"] is None
+    assert ((tmp_path / name).read_text(), load().retention) == (text, None)
+
+
+def test_retention_setting_replaces_the_default(tmp_path: Path) -> None:
+    ok("init")
+    (tmp_path / "pyproject.toml").write_text('[tool.redrive.retention]\nno_op = "1d"\n')
+    assert load().retention == RetentionRules(no_op=DAY)
+
+
+def test_check_for_one_tenant_omits_the_ledger_size() -> None:
+    ok("init")
+    checks = ok("check", "-o", "json", env={"REDRIVE_TENANT": "acme"}).json["checks"]
+    assert "size" not in [check["check"] for check in checks]
