@@ -229,7 +229,8 @@ class Redrive(TaskRegistry, QueueRegistry):
         """
         from redrive.insight.metrics import exposition
 
-        return exposition(self.ledger, dict if self._cleaning is None else self.sweeps.backlogs, self.queue_status)
+        backlogs = dict if self._cleaning is None else self.sweeps.backlogs
+        return exposition(self.ledger, backlogs, self.queue_status, self.retention)
 
     def queue_status(self) -> list[QueueStatus]:
         """Return the depth and state of each configured queue. Blocks while querying the brokers."""

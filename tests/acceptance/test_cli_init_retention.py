@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 import pytest
-from tests.acceptance.cli_rig import ok
+from tests.acceptance.cli_rig import call, ok
 
 from redrive import Redrive
 from redrive.config.settings import load
@@ -47,6 +47,14 @@ def test_retention_setting_replaces_the_default(tmp_path: Path) -> None:
     ok("init")
     (tmp_path / "pyproject.toml").write_text('[tool.redrive.retention]\nno_op = "1d"\n')
     assert load().retention == RetentionRules(no_op=DAY)
+
+
+@pytest.mark.parametrize(("argument", "days"), [("", 30), ("retention='delivered=900d'", 900)])
+def test_default_applies_to_an_application_without_its_own_retention(tmp_path: Path, argument: str, days: int) -> None:
+    ok("init")
+    (tmp_path / "shop.py").write_text(f"from redrive import Redrive\napp = Redrive({argument})\n")
+    result = call("purge", "--dry-run", "-o", "json", cwd=tmp_path, REDRIVE_APP="shop:app")
+    assert result.json["rules"]["delivered"] == days * DAY
 
 
 def test_check_for_one_tenant_omits_the_ledger_size() -> None:

@@ -23,6 +23,7 @@ from tests.wording import mentions
 
 from redrive import __version__
 from redrive.config.settings import Settings
+from redrive.config.starter import STARTER
 from redrive.errors import ConfigError
 from redrive.ledger import checks, opening
 from redrive.ledger import migrate as rules
@@ -102,8 +103,9 @@ def test_init_creates_the_schema_and_prints_the_next_step(ledger: str, folder: P
         "steps": [],
         "pending": [],
         "created": False,
+        "config_written": None,
     }
-    assert list(folder.iterdir()) == []
+    assert [(path.name, path.read_text()) for path in folder.iterdir()] == [("redrive.toml", STARTER)]
 
 
 @pytest.mark.promise("postgres-migrations")

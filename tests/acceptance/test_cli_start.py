@@ -47,6 +47,7 @@ def test_init_creates_a_ledger_and_prints_the_next_steps(folder: Path) -> None:
         "steps": [],
         "pending": [],
         "created": False,
+        "config_written": None,
     }
     assert second.err == ""
 

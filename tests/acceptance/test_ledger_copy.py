@@ -234,7 +234,10 @@ def test_data_that_cannot_be_copied_is_an_error(
     ],
 )
 @pytest.mark.full_except("table")
-def test_schema_that_only_postgresql_has_is_an_error(source_app: Redrive, database: str, change: str) -> None:
+def test_schema_that_only_postgresql_has_is_an_error(
+    source_app: Redrive, database: str, change: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
     ok("init", "--ledger", database)
     execute(database, change)
     assert "extra" in copy(source_app, database).error["message"]

@@ -107,6 +107,13 @@ def test_keyless_event_is_forgotten_only_with_its_last_delivery(harness: LedgerH
     assert harness.ask("SELECT seq FROM @identity ORDER BY 1") == [(1,), (2,), (5,), (6,)]
 
 
+def test_event_published_without_an_id_leaves_nothing(harness: LedgerHarness, app: Redrive) -> None:
+    app.publish("order.paid", {}, event_id=UNIQUE)
+    app.publish("order.paid", {}, event_id="order-1")
+    assert finish_and_purge(harness) == PurgeCounts(events=2)
+    assert harness.ask("SELECT event_key FROM @event") == [("order-1",)]
+
+
 def test_generated_ids_sort_by_time() -> None:
     earlier = keyless.generated_id(1_800_000_000_000_000_000, b"\xff" * keyless.RANDOM_BYTES)
     later = keyless.generated_id(1_800_000_000_001_000_000, bytes(keyless.RANDOM_BYTES))

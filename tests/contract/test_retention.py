@@ -694,7 +694,9 @@ def test_second_of_two_concurrent_purges_deletes_the_event_payload(
             tx = PsycopgTx(conn, ledger_harness.ledger.url.schema)
             tx.rows(sql("purge_begin"))
             locked = tx.rows(sql("purge_lock"), (f"{{{first_seq}}}",))
-            assert purging._delete_deliveries(tx, ledger_harness.now, locked) == 0, "the other delivery is there"
+            assert purging.delete_deliveries(tx, ledger_harness.now, [row[0] for row in locked]) == 0, (
+                "the other delivery is there"
+            )
             second = threading.Thread(target=lambda: results.append(purge(ledger_harness.ledger, ALL)))
             second.start()
             try:

@@ -99,8 +99,9 @@ class CliSession:
         """Return the application, for commands that need direct database access. Others use :meth:`backend`.
 
         The configured application is imported only if ``handlers`` is true or the settings leave the ledger,
-        environment or address policy unset. Raises :class:`ConfigError` if the application and the settings name
-        different ledgers or environments, or if the ledger URL points to an API server.
+        environment or address policy unset, or use ``default_retention``. Raises :class:`ConfigError` if the
+        application and the settings name different ledgers or environments, or if the ledger URL points to an API
+        server.
         """
         if self._app is not None:
             return self._app
@@ -111,13 +112,19 @@ class CliSession:
         from redrive.app import Redrive
 
         needs_app = handlers or not all(map(settings.is_set, ("ledger", "environment", *_ADDRESS_SETTINGS)))
-        if settings.app is not None and needs_app:
+        has_default_retention = settings.default_retention is not None and not settings.is_set("retention")
+        if settings.app is not None and (needs_app or has_default_retention):
             app = self.load_app(settings.app)
             settings = self._settings = _reconcile(settings, app)
             app.worker_settings = settings.worker(app.worker_settings)
             app.address_policy = settings.addresses(app.address_policy)
-            if settings.is_set("retention"):
+            if settings.is_set("retention") or app.retention is None:
                 app.retention = settings.retention
+            elif has_default_retention:
+                self.out.note(
+                    f"warning: the application sets retention; remove default_retention from "
+                    f"{settings.origin('default_retention')}, because processes without the application apply it"
+                )
             if settings.is_set("limits"):
                 app.configured_limits = settings.limits
             if settings.is_set("schedules"):

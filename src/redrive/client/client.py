@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 from redrive.client.http import Http
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.key_json import write_key
+from redrive.domain.keyless import request_key
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
 from redrive.domain.values import duration_us
@@ -316,7 +317,7 @@ def _ownership_fields(submission: Event | JobSpec) -> dict[str, Any]:
 
 def _encode_key(key: Key | Unique) -> Any:
     """Encode a key as JSON. ``UNIQUE`` becomes a random key, which makes the request safe to retry."""
-    return write_key(secrets.token_bytes(16) if key is UNIQUE else key)
+    return write_key(request_key(secrets.token_bytes(16)) if key is UNIQUE else key)
 
 
 def _encode_time(at: datetime | None) -> str | None:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import secrets
+import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from functools import lru_cache
 from typing import Any, Final
 
-from redrive.domain import identity
+from redrive.domain import identity, keyless
 from redrive.domain.delivery import EventToInsert, HoldReason, NewDelivery
 from redrive.domain.envelope import CURRENT, payload_hash
 from redrive.domain.handlers import WEBHOOK
@@ -63,15 +64,7 @@ def prepare(event: Event, max_payload_bytes: int) -> EventToInsert:
             param="payload",
             hint="raise max_payload_bytes, or send a reference to the data",
         )
-    key: Key = secrets.token_bytes(16) if event.event_id is UNIQUE else event.event_id
-    if key is None:
-        raise InvalidInput(
-            "event_id is required", param="event_id", hint="pass the event's ID, or UNIQUE to skip deduplication"
-        )
-    try:
-        event_id = identity.event_id(event.tenant, key)
-    except InvalidInput as exc:
-        raise InvalidInput(f"event_id: {exc.message}", param="event_id", hint=exc.hint) from None
+    event_id, key = _identify(event)
     return EventToInsert(
         event_id,
         identity.key_text(key),
@@ -84,6 +77,22 @@ def prepare(event: Event, max_payload_bytes: int) -> EventToInsert:
         CURRENT,
         None if event.occurred_at is None else utc_us(event.occurred_at, "occurred_at"),
     )
+
+
+def _identify(event: Event) -> tuple[bytes, Key]:
+    """Return the event's ID and key."""
+    key = event.event_id
+    if key is UNIQUE:
+        event_id = keyless.generated_id(time.time_ns(), secrets.token_bytes(keyless.RANDOM_BYTES))
+        return event_id, event_id
+    if key is None:
+        raise InvalidInput(
+            "event_id is required", param="event_id", hint="pass the event's ID, or UNIQUE to skip deduplication"
+        )
+    try:
+        return identity.event_id(event.tenant, key), key
+    except InvalidInput as exc:
+        raise InvalidInput(f"event_id: {exc.message}", param="event_id", hint=exc.hint) from None
 
 
 def _check_names(event_type: object, tenant: object, scope: object) -> None:
