@@ -1,8 +1,11 @@
 """Keep-alive connection pools, one per endpoint, with a shared connection limit and timer.
 
+Destinations on the same endpoint share its connections, but each has its own limit on requests in flight, so that one
+that hangs cannot block the others. A request is *admitted* under that limit before it asks for a connection.
+
 A *slot* reserves capacity for one connection, from before it is opened until it is closed. Slots are limited per
-endpoint and in total. Waiters are served in FIFO order within an endpoint, and the endpoint with the fewest slots goes
-first.
+endpoint, in proportion to its active destinations, and in total. Waiters are served in FIFO order within an endpoint,
+and the endpoint with the fewest slots goes first.
 
 Some receivers close the connection after each response without announcing it, which loses any request written at that
 moment. The first connection to an endpoint is therefore a *trial*: no other is reused until it has served a second
@@ -14,6 +17,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict
+from collections.abc import Hashable
 from typing import Final
 
 from redrive.webhooks.sender.protocol import NEVER, SenderConnection
@@ -28,6 +32,8 @@ TRIAL_S: Final = 0.1
 """Maximum seconds that a request waits for the keep-alive trial before a new connection is opened."""
 MAX_CLOSERS: Final = 10_000
 """Maximum number of endpoints remembered as not supporting keep-alive."""
+MAX_IDLE: Final = 1000
+"""Maximum number of idle connections in all pools."""
 
 
 class Slot:
@@ -44,12 +50,15 @@ class EndpointPool:
     """The connections of one endpoint. ``idle`` is a stack, so the most recently used is reused first.
 
     ``watched`` connections are open but not yet reusable. ``keeps`` is True once one has served a second request.
+    ``admitted`` counts the requests in flight by destination, and ``queued`` holds those that wait for admission.
     """
 
-    __slots__ = ("endpoint", "idle", "keeps", "taken", "trial", "waiters", "watched")
+    __slots__ = ("admitted", "endpoint", "idle", "keeps", "queued", "taken", "trial", "waiters", "watched")
 
     def __init__(self, endpoint: HttpEndpoint) -> None:
         self.endpoint = endpoint
+        self.admitted: dict[Hashable, int] = {}
+        self.queued: dict[Hashable, OrderedDict[_Waiter, None]] = {}
         self.idle: list[SenderConnection] = []
         self.taken = 0
         self.waiters: OrderedDict[_Waiter, bool] = OrderedDict()
@@ -80,9 +89,55 @@ class Pools:
         self._waiting: OrderedDict[EndpointPool, None] = OrderedDict()
         self._deadlines: dict[_Waiter, float] = {}
         self._open: set[SenderConnection] = set()
+        self._unused: OrderedDict[SenderConnection, None] = OrderedDict()
+        """The idle and watched connections of all pools, least recently used first."""
         self._no_keep_alive: OrderedDict[HttpEndpoint, None] = OrderedDict()
         self._clock: asyncio.TimerHandle | None = None
         self._closing: asyncio.Future[None] | None = None
+
+    # -- admission -------------------------------------------------------------------------------
+
+    def admit(self, pool: EndpointPool, destination: Hashable) -> bool:
+        """Admit a request unless its destination is at the limit. An admitted request must call :meth:`leave`."""
+        in_flight = pool.admitted.get(destination, 0)
+        if in_flight >= self._max_per_endpoint:
+            return False
+        pool.admitted[destination] = in_flight + 1
+        return True
+
+    async def wait_for_admission(self, pool: EndpointPool, destination: Hashable, *, until: float) -> bool:
+        """Wait in FIFO order to be admitted. Return False if that does not happen by the event loop time ``until``."""
+        waiter = self._new_waiter(until)
+        queue = pool.queued.get(destination)
+        if queue is None:
+            queue = pool.queued[destination] = OrderedDict()
+        queue[waiter] = None
+        try:
+            return await waiter is not None
+        except asyncio.CancelledError:
+            if waiter.done() and not waiter.cancelled() and waiter.result() is not None:
+                self.leave(pool, destination)  # admitted and cancelled in the same loop iteration
+            raise
+        finally:
+            del self._deadlines[waiter]
+            queue.pop(waiter, None)
+
+    def leave(self, pool: EndpointPool, destination: Hashable) -> None:
+        """End an admitted request, and admit the destination's next one."""
+        queue = pool.queued.get(destination)
+        while queue:
+            waiter, _ = queue.popitem(last=False)
+            if not waiter.done():
+                waiter.set_result(SLOT)
+                return
+        pool.admitted[destination] -= 1
+        if not pool.admitted[destination]:
+            del pool.admitted[destination]
+            pool.queued.pop(destination, None)
+            self._forget_pool(pool)
+
+    def _is_full(self, pool: EndpointPool) -> bool:
+        return pool.taken >= self._max_per_endpoint * (len(pool.admitted) or 1)
 
     # -- acquiring -------------------------------------------------------------------------------
 
@@ -100,11 +155,15 @@ class Pools:
             return None
         if pool.waiters:
             return None  # earlier waiters go first
-        if pool.taken >= self._max_per_endpoint:
-            self._evict(pool)
-        if self.taken >= self._max_connections:
-            self._evict(None)
-        if pool.taken >= self._max_per_endpoint or self.taken >= self._max_connections:
+        if self._is_full(pool) and pool.watched and not fresh and self._has_trial(pool):
+            for connection in pool.watched:
+                connection.deadline = min(connection.deadline, self.loop.time() + TRIAL_S)
+            return None  # if the trial succeeds, the watched connections become reusable
+        while self._is_full(pool) and (pool.idle or pool.watched):
+            min((*pool.idle, *pool.watched), key=lambda connection: connection.deadline).close()
+        if self.taken >= self._max_connections and self._unused:
+            self._close_least_recently_used()
+        if self._is_full(pool) or self.taken >= self._max_connections:
             return None  # nothing could be evicted, or a waiter got the freed slot
         self._grant(pool)
         return SLOT
@@ -112,16 +171,15 @@ class Pools:
     def take_idle(self, pool: EndpointPool) -> SenderConnection:
         """Pop the most recently used idle connection. The pool must have one."""
         connection = pool.idle.pop()
+        del self._unused[connection]
         connection.deadline = NEVER
         return connection
 
     async def wait(self, pool: EndpointPool, *, fresh: bool, until: float) -> SenderConnection | Slot | None:
         """Wait for a connection or slot. Return None if there is none by the event loop time ``until``."""
-        waiter: _Waiter = self.loop.create_future()
+        waiter = self._new_waiter(until)
         pool.waiters[waiter] = fresh
         self._waiting[pool] = None
-        self._deadlines[waiter] = until
-        self._start_timer()
         try:
             return await waiter
         except asyncio.CancelledError:
@@ -137,19 +195,20 @@ class Pools:
             if waiter in pool.waiters:
                 self._forget_waiter(pool, waiter)
 
+    def _new_waiter(self, until: float) -> _Waiter:
+        """Return a future that resolves to None at the event loop time ``until``."""
+        waiter: _Waiter = self.loop.create_future()
+        self._deadlines[waiter] = until
+        self._start_timer()
+        return waiter
+
     def _grant(self, pool: EndpointPool) -> None:
         self._pools[pool.endpoint] = pool  # evicting its last connection may have unregistered the pool
         pool.taken += 1
         self.taken += 1
 
-    def _evict(self, pool: EndpointPool | None) -> None:
-        """Free a slot by closing the idle connection closest to expiry, in ``pool`` or, if None, in any pool."""
-        pools = self._pools.values() if pool is None else (pool,)
-        idle = [
-            connection for candidate_pool in pools for connection in (*candidate_pool.idle, *candidate_pool.watched)
-        ]
-        if idle:
-            min(idle, key=lambda connection: connection.deadline).close()
+    def _close_least_recently_used(self) -> None:
+        next(iter(self._unused)).close()
 
     # -- releasing -------------------------------------------------------------------------------
 
@@ -167,10 +226,12 @@ class Pools:
             else:
                 connection.deadline = now + (TRIAL_S if self._waiting else self._idle_s)
                 pool.watched.append(connection)
+                self._unused[connection] = None
             return
         if pool.keeps and pool.watched:
             watched, pool.watched = pool.watched, []
             for watched_connection in watched:
+                del self._unused[watched_connection]
                 self._reuse(watched_connection, now)
         self._reuse(connection, now)
 
@@ -193,13 +254,12 @@ class Pools:
                 else:
                     waiter.set_result(connection)
                 return
-            if self.taken >= self._max_connections and any(
-                waiting_pool.taken < self._max_per_endpoint for waiting_pool in self._waiting
-            ):
+            if self.taken >= self._max_connections and not all(map(self._is_full, self._waiting)):
                 connection.close()
                 return
         connection.deadline = now + self._idle_s
         pool.idle.append(connection)
+        self._unused[connection] = None
 
     def _may_reuse(self, connection: SenderConnection) -> bool:
         """Decide whether to reuse a connection to an endpoint whose keep-alive support is unproven."""
@@ -243,6 +303,7 @@ class Pools:
     def discard(self, connection: SenderConnection) -> None:
         """Remove a closed or closing connection and free its slot."""
         connection.has_slot = False
+        self._unused.pop(connection, None)
         pool = connection.pool
         for connections in (pool.idle, pool.watched):
             if connection in connections:
@@ -254,9 +315,7 @@ class Pools:
         pool.taken -= 1
         self.taken -= 1
         while self._waiting and self.taken < self._max_connections:
-            eligible_pools = [
-                waiting_pool for waiting_pool in self._waiting if waiting_pool.taken < self._max_per_endpoint
-            ]
+            eligible_pools = [waiting_pool for waiting_pool in self._waiting if not self._is_full(waiting_pool)]
             if not eligible_pools:
                 break
             next_pool = min(eligible_pools, key=lambda waiting_pool: waiting_pool.taken)
@@ -274,7 +333,7 @@ class Pools:
             self._forget_pool(pool)
 
     def _forget_pool(self, pool: EndpointPool) -> None:
-        if not pool.taken and not pool.waiters and self._pools.get(pool.endpoint) is pool:
+        if not (pool.taken or pool.waiters or pool.admitted) and self._pools.get(pool.endpoint) is pool:
             del self._pools[pool.endpoint]
 
     # -- connections and the clock ---------------------------------------------------------------
@@ -299,15 +358,16 @@ class Pools:
             _abandon_waiter(waiter)
         for connection in [open_connection for open_connection in self._open if open_connection.deadline <= now]:
             connection.expire()
+        while len(self._unused) > MAX_IDLE:
+            self._close_least_recently_used()
         self._clock = self.loop.call_later(TICK_S, self._tick) if self._open or self._deadlines else None
 
     async def close(self, grace_s: float) -> None:
         """Close idle connections gracefully and busy ones immediately. Waiters receive None."""
         if self._closing is None:
             self._closing = self.loop.create_future()
-        for pool in list(self._waiting):
-            for waiter in list(pool.waiters):
-                _abandon_waiter(waiter)
+        for waiter in self._deadlines:
+            _abandon_waiter(waiter)
         for connection in list(self._open):
             if connection.waiter is None:
                 connection.close()

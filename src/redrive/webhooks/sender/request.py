@@ -205,6 +205,11 @@ class Request:
             block += b"Connection: close\r\n"
         object.__setattr__(self, "head", b"%bContent-Length: %d\r\n\r\n" % (block, len(self.body)))
 
+    @property
+    def destination(self) -> HttpEndpoint:
+        """The key under which requests in flight are limited. A single request counts towards its endpoint."""
+        return self.endpoint
+
     def wire(self) -> bytes:
         """Return the complete encoded request."""
         return b"".join((b"POST ", self.target, self.endpoint.prefix, self.head, self.body))
@@ -215,6 +220,7 @@ class PreparedRequest:
 
     __slots__ = (
         "_wire",
+        "destination",
         "endpoint",
         "fresh",
         "max_response_body",
@@ -232,6 +238,8 @@ class PreparedRequest:
         on_head: Callable[[], None] | None,
     ) -> None:
         self._wire = wire
+        self.destination = template
+        """The key under which requests in flight are limited. Each destination has its own template."""
         self.endpoint = template.endpoint
         self.fresh = template.fresh
         self.max_response_body = template.max_response_body

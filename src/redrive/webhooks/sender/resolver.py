@@ -1,7 +1,7 @@
 """DNS resolution in which one unresponsive name cannot stall the others.
 
-``getaddrinfo`` cannot be cancelled and may block for many seconds, so each lookup runs in its own thread instead of the
-event loop's executor. Threads are limited per host and in total. Concurrent requests for a name share a lookup.
+``getaddrinfo`` cannot be cancelled and may block for many seconds, so a lookup never waits for a thread: it takes an
+idle one or starts another. Threads are limited per host and in total. Concurrent requests for a name share a lookup.
 """
 
 from __future__ import annotations
@@ -9,10 +9,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ipaddress
+import queue
 import socket
 import threading
 from collections.abc import Callable
-from typing import Protocol
+from functools import partial
+from typing import Final, Protocol
+
+from redrive.process import fork
+from redrive.process.threads import start_thread
+
+THREAD_IDLE_S: Final = 2.0
+"""Seconds after which an unused lookup thread exits."""
 
 
 class ResolverBusy(OSError):
@@ -39,6 +47,35 @@ class _Lookup:
         self.waiters: set[asyncio.Future[list[str]]] = set()
 
 
+class _LookupThreads:
+    """Daemon threads that are started when all others are busy, and exit when they are no longer needed."""
+
+    def __init__(self) -> None:
+        self._reset()
+        fork.in_child(self, _LookupThreads._reset)
+
+    def _reset(self) -> None:
+        self._calls: queue.SimpleQueue[Callable[[], None]] = queue.SimpleQueue()
+        self._idle = threading.Semaphore(0)
+
+    def start(self, call: Callable[[], None]) -> None:
+        """Run ``call`` without waiting for other calls. Raises RuntimeError if no thread can be started."""
+        if not self._idle.acquire(blocking=False):
+            start_thread(self._run, "redrive-resolver")
+        self._calls.put(call)
+
+    def _run(self) -> None:
+        while True:
+            try:
+                call = self._calls.get(timeout=THREAD_IDLE_S)
+            except queue.Empty:
+                if self._idle.acquire(blocking=False):  # otherwise a call is about to be queued for this thread
+                    return
+            else:
+                call()
+                self._idle.release()
+
+
 class SystemResolver:
     """Runs ``getaddrinfo`` in up to ``max_lookups`` daemon threads, with at most two per host.
 
@@ -58,6 +95,7 @@ class SystemResolver:
         self._getaddrinfo = getaddrinfo or system_lookup
         self._in_flight: dict[str, list[_Lookup]] = {}
         self._count = 0
+        self._threads = _LookupThreads()
 
     async def resolve(self, host: str, port: int) -> list[str]:
         loop = asyncio.get_running_loop()
@@ -79,8 +117,7 @@ class SystemResolver:
         elif self._count >= self._max_lookups:
             raise ResolverBusy("all DNS lookup threads are busy")
         lookup = _Lookup(host, loop.time())
-        thread = threading.Thread(target=self._run, args=(loop, lookup, port), name="redrive-resolver", daemon=True)
-        thread.start()
+        self._threads.start(partial(self._run, loop, lookup, port))
         self._count += 1
         self._in_flight.setdefault(host, []).append(lookup)
         return lookup

@@ -24,10 +24,11 @@ class Sender:
 
     Args:
         max_connections: Maximum number of open connections in total.
-        max_per_endpoint: Maximum number of open connections per endpoint.
+        max_per_endpoint: Maximum number of requests in flight per :class:`RequestTemplate`, which is one destination.
+            Requests without a template share this limit per endpoint.
         idle_s: Seconds to keep an idle connection. Receivers commonly close theirs after 5.
         max_age_s: Seconds after which a connection is retired, so that DNS and the SSRF check run again.
-        resolver: DNS resolver. Defaults to :class:`SystemResolver`.
+        resolver: DNS resolver. Defaults to :class:`SystemResolver` with one lookup for each connection.
     """
 
     def __init__(
@@ -42,7 +43,7 @@ class Sender:
         if max_connections < 1 or max_per_endpoint < 1:
             raise ValueError("a sender needs at least one connection")
         self._limits = (max_connections, max_per_endpoint, idle_s, max_age_s)
-        self._dialler = Dialler(resolver or SystemResolver())
+        self._dialler = Dialler(resolver or SystemResolver(max_lookups=max(32, max_connections)))
         self._pools: Pools | None = None
         self._closed = False
         fork.in_child(self, Sender._after_fork)
@@ -68,28 +69,37 @@ class Sender:
             pools = self._pools = self._make_pools()
         now = pools.loop.time()
         total_at = now + request.timeouts.total
-        # Fast path: write to an idle connection with no pending data, without awaiting first.
-        pool = pools.pool(request.endpoint)
-        connection = None
-        if pool.idle and not request.fresh and not self._closed:
-            connection = pools.take_idle(pool)
-            if connection.readable():
-                connection = await self._recheck(connection)
-        if connection is None:
-            acquired = await self._acquire(pools, request, total_at)
-            if isinstance(acquired, TransportFailure):
-                return acquired
-            connection = acquired
+        pool, destination = pools.pool(request.endpoint), request.destination
+        if not pools.admit(pool, destination):
+            if self._closed or not await pools.wait_for_admission(pool, destination, until=total_at):
+                return _CLOSED if self._closed else _POOL_TIMEOUT
             now = pools.loop.time()
-        waiter = None
         try:
-            waiter = connection.exchange(request, now, total_at)
-            return await waiter
-        except BaseException:
-            # If the request has already completed, another request may be using the connection.
-            if waiter is None or connection.waiter is waiter:
-                connection.abort()
-            raise
+            if now >= total_at:  # admitted because a request with the same deadline timed out
+                return _POOL_TIMEOUT
+            # Fast path: write to an idle connection with no pending data, without awaiting first.
+            connection = None
+            if pool.idle and not request.fresh and not self._closed:
+                connection = pools.take_idle(pool)
+                if connection.readable():
+                    connection = await self._recheck(connection)
+            if connection is None:
+                acquired = await self._acquire(pools, request, total_at)
+                if isinstance(acquired, TransportFailure):
+                    return acquired
+                connection = acquired
+                now = pools.loop.time()
+            waiter = None
+            try:
+                waiter = connection.exchange(request, now, total_at)
+                return await waiter
+            except BaseException:
+                # If the request has already completed, another request may be using the connection.
+                if waiter is None or connection.waiter is waiter:
+                    connection.abort()
+                raise
+        finally:
+            pools.leave(pool, destination)
 
     async def close(self, grace_s: float = 1.0) -> None:
         """Close all connections. Requests in flight fail as lost, and later requests fail as unsent."""
