@@ -2,48 +2,34 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
-from collections.abc import Callable
-from dataclasses import dataclass, replace
-from functools import lru_cache
-from typing import Final, TypeVar
+from collections import OrderedDict
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, NamedTuple
 
-from redrive import tracing
 from redrive.domain.event_filter import matches_any
-from redrive.domain.policy import OnUnknown, Policy
-from redrive.errors import InvalidInput, LedgerError, RedriveError
+from redrive.domain.policy import Policy
+from redrive.errors import LedgerError
 from redrive.ledger.base import Ledger
+from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations
-from redrive.ledger.tables.secret_expiry import rotation_hint
 from redrive.ledger.tx import Tx
+from redrive.webhooks.compiled import SIGNATURE as SIGNATURE
+from redrive.webhooks.compiled import STALE_S as STALE_S
+from redrive.webhooks.compiled import VARYING as VARYING
+from redrive.webhooks.compiled import CompiledDestination as CompiledDestination
 from redrive.webhooks.guard import AddressPolicy
-from redrive.webhooks.headers import resolve_headers
-from redrive.webhooks.model import Destination, load
-from redrive.webhooks.outcomes import OutcomeTable
+from redrive.webhooks.model import DestinationRecord, read_records
 from redrive.webhooks.schemas import Schemas
-from redrive.webhooks.secrets import Secret, SecretCache, SecretUnavailable, parse_ref
-from redrive.webhooks.sender.request import Guard, HttpEndpoint, RequestTemplate
-from redrive.webhooks.settings import DestinationSettings, filters_of, policy_of
-from redrive.webhooks.signing import Signer
-from redrive.webhooks.url import parse_url
+from redrive.webhooks.secrets import SecretCache
+from redrive.webhooks.settings import filters_of, policy_of
 
-T = TypeVar("T")
-STALE_S: Final = 0.25
-"""Seconds for which a worker may keep using a cached destination after another process changes it."""
-
-
-VARYING: Final = (
-    b"Content-Type",
-    b"Webhook-Id",
-    b"Webhook-Timestamp",
-    b"Idempotency-Key",
-    b"Redrive-Event-Id",
-    b"Redrive-Event-Type",
-    b"Redrive-Attempt",
-    b"Redrive-Attempt-Id",
-)
-"""Per-request headers, in order. :data:`SIGNATURE` is appended if the destination has signing secrets."""
-SIGNATURE: Final = b"Webhook-Signature"
+MAX_CACHED: Final = 20_000
+"""Number of destinations that a worker keeps in memory, at about 4 KB each."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,218 +72,219 @@ class FanOut:
         ]
 
 
-@lru_cache(maxsize=256)
-def _address_check(policy: AddressPolicy) -> Guard:
-    """Return the policy's SSRF check, cached so that endpoints with equal policies can share connections."""
-    return policy.judge
+class _CacheEntry:
+    """A destination's record, which is None if the ID does not exist, and the last revision at which it was read."""
+
+    __slots__ = ("compiled", "record", "revision")
+
+    def __init__(self, record: DestinationRecord | None, revision: int) -> None:
+        self.record = record
+        self.revision = revision
+        self.compiled: CompiledDestination | None = None
 
 
-class CompiledDestination:
-    """A destination with its URL parsed and its outcome table built. Secrets are loaded on demand."""
+class _RegistryState(NamedTuple):
+    """The parts of one registry revision that are cached in full."""
 
-    def __init__(
-        self,
-        destination: Destination,
-        guard: AddressPolicy,
-        secrets: SecretCache,
-        clock: Callable[[], float] = time.monotonic,
-    ) -> None:
-        settings = destination.settings
-        self.destination = destination
-        self.settings: DestinationSettings = settings
-        self.enabled = destination.enabled
-        self.table: OutcomeTable = settings.table()
-        self.fresh = settings.policy.on_unknown is OnUnknown.HOLD
-        """Whether to use a new connection per request. A stale one could cause an unknown outcome and a manual review.
-        """
-        self._secrets = secrets
-        self._clock = clock
-        self._guard = replace(guard, allow_http=guard.allow_http and settings.allow_http)
-        target = parse_url(settings.url)
-        self.forbidden = False
-        try:
-            self._guard.check_target(target)
-        except Exception:
-            self.forbidden = True
-        self.path = target.target
-        self._target = target
-        self._refs = [(parse_ref(secret.ref), secret.until) for secret in settings.secrets]
-        self._signer: tuple[list[Secret], Signer] | None = None
-        self._cached_template: (
-            tuple[tuple[bytes | None, tuple[tuple[bytes, bytes], ...], bool, bool], RequestTemplate] | None
-        ) = None
-        self._prepared: tuple[RequestTemplate, Signer | None] | None = None
-        self._prepared_until = 0.0
-        self.traced = False
-        """Whether the request template ends with a trace context header."""
+    revision: int | None
+    schemas: list[tuple[str, str]]
+    credential_scopes: dict[str, str] | None
+    """Credential scopes by destination ID. None until a destination is read, because producers do not need them."""
 
-    @property
-    def address(self) -> tuple[str, int]:
-        """The host and port that requests go to."""
-        return self._target.host, self._target.port
 
-    def ready(self, now_us: int) -> tuple[RequestTemplate, Signer | None]:
-        """Return the request template and the signer, or raise ``SecretUnavailable``.
+class _RegistryUpdate(NamedTuple):
+    """The result of one read of the registry."""
 
-        Secrets are rechecked every :data:`STALE_S` seconds. Both objects are reused until a secret changes.
-        """
-        now = self._clock()
-        if self._prepared is None or now >= self._prepared_until:
-            self._prepared = None  # stop using the old secret even if reloading it fails
-            signer = self._current_signer(now_us)
-            self._prepared = (self._build_template(signed=signer is not None), signer)
-            self._prepared_until = now + STALE_S
-        return self._prepared
-
-    def _build_template(self, *, signed: bool) -> RequestTemplate:
-        settings = self.settings
-        authorization = None
-        if settings.proxy_authorization is not None:
-            authorization = self._secrets.resolve(parse_ref(settings.proxy_authorization)).reveal()
-        headers = tuple(resolve_headers(settings.headers, self._secrets.resolve))
-        self.traced = tracing.active is not None and not any(name.lower() == b"traceparent" for name, _ in headers)
-        cache_key = (authorization, headers, signed, self.traced)
-        if self._cached_template is None or self._cached_template[0] != cache_key:
-            target = self._target
-            endpoint = HttpEndpoint(
-                target.scheme,
-                target.host,
-                target.port,
-                _address_check(self._guard),
-                settings.tls(),
-                settings.proxy_address(authorization),
-                local_names=bool(self._guard.allowed_private),
-            )
-            # Reuse the endpoint and its connections. Only the proxy authorization can change its identity.
-            if self._cached_template is not None and self._cached_template[0][0] == authorization:
-                endpoint = self._cached_template[1].endpoint
-            template = RequestTemplate(
-                endpoint,
-                self.path,
-                VARYING + ((SIGNATURE,) if signed else ()) + ((tracing.HEADER,) if self.traced else ()),
-                cache_key[1],
-                settings.timeouts,
-                fresh=self.fresh,
-                max_response_body=settings.max_response_body,
-            )
-            self._cached_template = (cache_key, template)
-        return self._cached_template[1]
-
-    def _current_signer(self, now_us: int) -> Signer | None:
-        """Return a signer for all unexpired secrets, or None if the destination is configured without secrets."""
-        if not self._refs:
-            return None
-        refs = [ref for ref, until in self._refs if until is None or until > now_us]
-        if not refs:
-            raise SecretUnavailable(
-                "every signing secret has expired, and requests are never sent unsigned",
-                param="secrets",
-                hint=rotation_hint(self.destination.tenant, self.destination.name),
-            )
-        current_secrets = [self._secrets.resolve(ref) for ref in refs]
-        # The cache returns the same object until a secret's value changes.
-        cached = self._signer
-        if (
-            cached is None
-            or len(cached[0]) != len(current_secrets)
-            or any(
-                cached_secret is not current_secret
-                for cached_secret, current_secret in zip(*cached[:1], current_secrets, strict=True)
-            )
-        ):
-            for ref, secret in zip(refs, current_secrets, strict=True):
-                try:
-                    Signer([secret])
-                except InvalidInput as exc:
-                    # A malformed secret is a local configuration error, like a missing one.
-                    raise SecretUnavailable(
-                        f"the secret {ref} cannot be used: {exc.message}", param="secrets"
-                    ) from None
-            cached = self._signer = (current_secrets, Signer(current_secrets, self.destination.destination_id))
-        return cached[1]
+    revision: int
+    state: _RegistryState
+    records: dict[str, DestinationRecord | None]
 
 
 class DestinationCache:
-    """A worker's cache of destinations and event schemas."""
+    """A worker's cache of event schemas and of the ``limit`` most recently used destinations.
 
-    def __init__(self, ledger: Ledger, guard: AddressPolicy, clock: Callable[[], float] = time.monotonic) -> None:
+    Every change to the registry sets a new revision, which is checked at most once per :data:`STALE_S`. After a change,
+    a destination's record is read again on its next use, and it is compiled again only if the record differs.
+
+    Workers call :meth:`load`, which does not block the event loop. :meth:`destination` and :meth:`schemas` block.
+    """
+
+    def __init__(
+        self,
+        ledger: Ledger,
+        guard: AddressPolicy,
+        clock: Callable[[], float] = time.monotonic,
+        *,
+        limit: int = MAX_CACHED,
+    ) -> None:
         self._ledger = ledger
         self._guard = guard
         self._clock = clock
+        self._limit = limit
         self._secrets = SecretCache()
-        self._revision: int | None = None
-        self._checked_at = float("-inf")
-        self._destinations: dict[str, CompiledDestination | None] = {}
-        self._schemas: Schemas | None = None
+        self._state = _RegistryState(None, [], None)
+        self._checked_at = self._forgotten_at = float("-inf")
+        self._entries: OrderedDict[str, _CacheEntry] = OrderedDict()
+        self._schemas: tuple[list[tuple[str, str]], Schemas] | None = None
+        self._waiters: list[tuple[str, asyncio.Future[_CacheEntry]]] = []
+        self._loader: asyncio.Task[None] | None = None
         self._failure: LedgerError | None = None
         self._retry_at = 0.0
 
     def forget(self) -> None:
         """Force a check for registry changes on the next lookup."""
         self._checked_at = float("-inf")
+        self._forgotten_at = self._clock()
+
+    async def load(self, destination_id: str) -> CompiledDestination | None:
+        """Return the compiled destination, or None if the ID does not exist.
+
+        Calls made in the same iteration of the event loop, such as those of one claim, share one query.
+        """
+        entry = self._current_entry(destination_id)
+        if entry is None:
+            waiter: asyncio.Future[_CacheEntry] = asyncio.get_running_loop().create_future()
+            self._waiters.append((destination_id, waiter))
+            if self._loader is None or self._loader.done():
+                self._loader = asyncio.create_task(self._serve_waiters())
+            entry = await waiter
+        return self._compile(entry)
 
     def destination(self, destination_id: str) -> CompiledDestination | None:
-        """Return the compiled destination, or None if the ID does not exist."""
-        self._refresh()
-        try:
-            return self._destinations[destination_id]
-        except KeyError:
-            pass
-
-        def query(tx: Tx) -> CompiledDestination | None:
-            row = destinations.find(tx, destination_id)
-            return None if row is None else CompiledDestination(load(tx, row), self._guard, self._secrets)
-
-        compiled = self._destinations[destination_id] = self._read(query)
-        return compiled
+        """Return the compiled destination, or None if the ID does not exist. May block."""
+        entry = self._current_entry(destination_id) or self._refresh_sync([destination_id])[destination_id]
+        return self._compile(entry)
 
     def account(self, destination_id: str) -> str:
         """Return a key that is equal for destinations that share an account on the receiving service.
 
-        The key is based on the ``credential_scope`` setting if there is one, otherwise it is the destination ID.
+        The key is based on the ``credential_scope`` setting if there is one, otherwise it is the destination ID. This
+        never queries the ledger, and uses the settings as of the last lookup of any destination.
         """
-        try:
-            compiled = self.destination(destination_id)
-        except RedriveError:
-            return destination_id
-        scope = None if compiled is None else compiled.settings.credential_scope
+        scope = (self._state.credential_scopes or {}).get(destination_id)
         return destination_id if scope is None else f"credential {scope}"
 
     def schemas(self) -> Schemas:
-        """Return the compiled JSON Schemas of all event types."""
-        self._refresh()
-        if self._schemas is None:
+        """Return the compiled JSON Schemas of all event types. May block."""
+        if self._is_stale():
+            self._refresh_sync([])
+        return self.loaded_schemas()
+
+    def loaded_schemas(self) -> Schemas:
+        """Return the compiled JSON Schemas as of the last lookup, without querying the ledger."""
+        texts, cached = self._state.schemas, self._schemas
+        if cached is None or cached[0] is not texts:
             schemas = Schemas()
-            for event_type, text in self._read(destinations.schemas):
+            for event_type, text in texts:
                 schemas.register(event_type, text)
-            self._schemas = schemas
-        return self._schemas
+            cached = self._schemas = (texts, schemas)
+        return cached[1]
 
-    def _refresh(self) -> None:
-        now = self._clock()
-        if now - self._checked_at < STALE_S:
-            return
-        self._checked_at = now
-        revision = self._read(destinations.revision)
-        if revision != self._revision:
-            self._revision = revision
-            self._destinations.clear()
-            self._schemas = None
+    def _is_stale(self) -> bool:
+        return self._clock() - self._checked_at >= STALE_S
 
-    def _read(self, query: Callable[[Tx], T]) -> T:
-        """Query the ledger, caching a failure for :data:`STALE_S` or the time it took to fail, whichever is longer.
+    def _current_entry(self, destination_id: str) -> _CacheEntry | None:
+        """Return a destination's entry if it can be used without querying the ledger."""
+        entry = self._entries.get(destination_id)
+        if entry is None or entry.revision != self._state.revision or self._is_stale():
+            return None
+        self._entries.move_to_end(destination_id)
+        return entry
 
-        This runs on the worker's event loop, which an unresponsive database blocks for seconds. Caching the error
-        avoids one wait per webhook and leaves the loop free at least half of the time.
+    def _compile(self, entry: _CacheEntry) -> CompiledDestination | None:
+        """Compile an entry on first use, so that unreadable settings fail only their own destination's deliveries."""
+        if entry.compiled is None and entry.record is not None:
+            entry.compiled = CompiledDestination(entry.record.parse(), self._guard, self._secrets)
+        return entry.compiled
+
+    async def _serve_waiters(self) -> None:
+        """Read the destinations that callers of :meth:`load` are waiting for, with one query at a time."""
+        waiters = self._waiters
+        try:
+            while self._waiters:
+                waiters, self._waiters = self._waiters, []
+                try:
+                    entries = await self._refresh({destination_id for destination_id, _ in waiters})
+                except Exception as exc:
+                    for _, waiter in waiters:
+                        if not waiter.done():
+                            waiter.set_exception(exc)
+                else:
+                    for destination_id, waiter in waiters:
+                        if not waiter.done():
+                            waiter.set_result(entries[destination_id])
+        except asyncio.CancelledError:
+            for _, waiter in (*waiters, *self._waiters):
+                waiter.cancel()
+            raise
+
+    async def _refresh(self, destination_ids: Collection[str]) -> dict[str, _CacheEntry]:
+        with self._reading() as started_at:
+            update = await self._ledger.read(self._query(destination_ids))
+        return self._apply(update, destination_ids, started_at)
+
+    def _refresh_sync(self, destination_ids: Collection[str]) -> dict[str, _CacheEntry]:
+        with self._reading() as started_at:
+            update = self._ledger.read_sync(self._query(destination_ids))
+        return self._apply(update, destination_ids, started_at)
+
+    def _query(self, destination_ids: Collection[str]) -> Callable[[Tx], _RegistryUpdate]:
+        """Return a query for whatever is out of date. It does not access the cache, so any thread can run it."""
+        revisions = {
+            destination_id: None if (entry := self._entries.get(destination_id)) is None else entry.revision
+            for destination_id in destination_ids
+        }
+        return partial(_read_registry, self._state, revisions)
+
+    def _apply(
+        self, update: _RegistryUpdate, destination_ids: Collection[str], started_at: float
+    ) -> dict[str, _CacheEntry]:
+        """Store the result of a read, and return the entries of the destinations that it was for."""
+        self._state = update.state
+        if started_at > self._forgotten_at:  # otherwise the read may predate the change that forget() announced
+            self._checked_at = started_at
+        for destination_id, record in update.records.items():
+            entry = self._entries.get(destination_id)
+            if entry is None or entry.record != record:
+                self._entries[destination_id] = _CacheEntry(record, update.revision)
+            else:
+                entry.revision = update.revision
+        entries = {destination_id: self._entries[destination_id] for destination_id in destination_ids}
+        for destination_id in entries:
+            self._entries.move_to_end(destination_id)
+        while len(self._entries) > self._limit:
+            self._entries.popitem(last=False)
+        return entries
+
+    @contextmanager
+    def _reading(self) -> Iterator[float]:
+        """Wrap a read of the ledger, and yield its start time.
+
+        A failure is repeated without a query for :data:`STALE_S` or the time it took to fail, whichever is longer, so
+        that an unresponsive database does not make every caller wait.
         """
         failure, started_at = self._failure, self._clock()
         if failure is not None and started_at < self._retry_at:
             raise failure.with_traceback(None)
         try:
-            result = self._ledger.read_sync(query)
+            yield started_at
         except LedgerError as exc:
             failed_at = self._clock()
             self._failure, self._retry_at = exc, failed_at + max(STALE_S, failed_at - started_at)
             raise
         self._failure = None
-        return result
+
+
+def _read_registry(state: _RegistryState, revisions: Mapping[str, int | None], tx: Tx) -> _RegistryUpdate:
+    """Read what has changed since ``state``, and the destinations whose revision in ``revisions`` is not current."""
+    revision = destinations.revision(tx)
+    if revision != state.revision:
+        schemas = destinations.schemas(tx)
+        state = _RegistryState(revision, state.schemas if schemas == state.schemas else schemas, None)
+    if revisions and state.credential_scopes is None:
+        state = state._replace(credential_scopes=dict(tx.rows(sql("destination_credentials"))))
+    outdated = [destination_id for destination_id, read_at in revisions.items() if read_at != revision]
+    records = read_records(tx, outdated)
+    return _RegistryUpdate(
+        revision, state, {destination_id: records.get(destination_id) for destination_id in outdated}
+    )

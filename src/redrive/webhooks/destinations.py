@@ -27,6 +27,7 @@ from redrive.webhooks.differences import described, differences
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.masking import check_source, incomplete_url, is_masked, mask
 from redrive.webhooks.model import Destination as Destination
+from redrive.webhooks.model import DestinationRecord, read_records
 from redrive.webhooks.model import load as load
 from redrive.webhooks.privileged_settings import may_set_all, permit_settings
 from redrive.webhooks.removal import RemovalImpact
@@ -270,10 +271,13 @@ class Destinations:
     def list(self, *, tenant: str | None = None, removed: bool = False, actor: str = "library") -> list[Destination]:
         """Return the destinations of ``tenant``, or of all tenants. With ``removed``, return only the removed ones."""
 
-        def query(tx: Tx) -> list[Destination]:
-            return [load(tx, row) for row in lookup.visible_destinations(tx, actor, tenant) if row.removed == removed]
+        def query(tx: Tx) -> list[DestinationRecord]:
+            rows = lookup.visible_destinations(tx, actor, tenant)
+            destination_ids = [row.destination_id for row in rows if row.removed == removed]
+            records = read_records(tx, destination_ids)
+            return [records[destination_id] for destination_id in destination_ids]
 
-        destinations = self._ledger.read_sync(query)
+        destinations = [record.parse() for record in self._ledger.read_sync(query)]
         if event_types_of(actor) is None:
             return destinations
         return [replace(destination, receiver_duplicates=0) for destination in destinations]  # counts all event types

@@ -117,7 +117,7 @@ class WebhookHandler:
 
     async def execute(self, lease: Lease, guard: LeaseGuard) -> Outcome | None:
         try:
-            destination = self._catalog.destination(lease.destination)
+            destination = await self._catalog.load(lease.destination)
         except InvalidInput as exc:
             # Stored by a newer version. Defer to a worker that can read it, without counting an attempt.
             _log.error("destination %s cannot be used by this version of redrive: %s", lease.destination, exc)
@@ -126,7 +126,7 @@ class WebhookHandler:
             return _NO_DESTINATION
         is_probe = False
         if not destination.enabled:
-            destination = self._if_probe(lease, destination)
+            destination = await self._if_probe(lease, destination)
             if destination is None:
                 return _DISABLED
             is_probe = True
@@ -138,7 +138,7 @@ class WebhookHandler:
             )
         except Undecodable:
             return _UNDECODABLE
-        error_location = self._catalog.schemas().check(lease.event_type or "", body)
+        error_location = self._catalog.loaded_schemas().check(lease.event_type or "", body)
         if error_location is not None:
             _log.info("delivery payload does not match the schema of %s at %s", lease.event_type, error_location)
             return _PAYLOAD_INVALID
@@ -161,7 +161,7 @@ class WebhookHandler:
         # None means the lease has probably expired. Still try to record the confirm function's result.
         return ruled_out(outcome or OWN_FAULT) if was_confirm_called else outcome
 
-    def _if_probe(self, lease: Lease, destination: CompiledDestination) -> CompiledDestination | None:
+    async def _if_probe(self, lease: Lease, destination: CompiledDestination) -> CompiledDestination | None:
         """Return a destination that is cached as disabled if this delivery may be sent to it anyway, otherwise None.
 
         It may be sent if it was chosen to test whether the destination has recovered, or if the destination has just
@@ -169,7 +169,7 @@ class WebhookHandler:
         """
         if lease.seq != destination.destination.probe_seq:
             self._catalog.forget()  # the cache may predate the choice of probe
-            reloaded = self._catalog.destination(lease.destination)
+            reloaded = await self._catalog.load(lease.destination)
             if reloaded is None or (not reloaded.enabled and lease.seq != reloaded.destination.probe_seq):
                 return None
             return reloaded

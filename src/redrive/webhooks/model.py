@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import json
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
+from redrive.ledger.statements import sql, steady
 from redrive.ledger.tables import destinations
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.times import iso
@@ -70,23 +73,50 @@ class Destination:
         }
 
 
+class DestinationRecord(NamedTuple):
+    """Everything that is stored about a destination, before its settings are parsed."""
+
+    row: DestinationRow
+    event_types: tuple[str, ...]
+    receiver_duplicates: int
+
+    def parse(self) -> Destination:
+        """Build the destination. Raises :class:`InvalidInput` if this version cannot read its settings."""
+        row = self.row
+        return Destination(
+            row.destination_id,
+            row.tenant,
+            row.name,
+            bool(row.enabled),
+            DestinationSettings.from_json(row.settings, url=row.url, scope=row.scope, event_types=self.event_types),
+            row.disabled_at,
+            row.disabled_why,
+            row.created_at,
+            self.receiver_duplicates,
+            row.probe_seq,
+        )
+
+
 def load(tx: Tx, row: DestinationRow) -> Destination:
-    """Build a destination from its database row."""
-    settings = DestinationSettings.from_json(
-        row.settings,
-        url=row.url,
-        scope=row.scope,
-        event_types=tuple(destinations.filters_of(tx, row.destination_id)),
-    )
-    return Destination(
-        row.destination_id,
-        row.tenant,
-        row.name,
-        bool(row.enabled),
-        settings,
-        row.disabled_at,
-        row.disabled_why,
-        row.created_at,
-        destinations.receiver_duplicates(tx, row.destination_id),
-        row.probe_seq,
-    )
+    """Build a destination from its database row. For many destinations, use :func:`read_records`."""
+    event_types = tuple(destinations.filters_of(tx, row.destination_id))
+    return DestinationRecord(row, event_types, destinations.receiver_duplicates(tx, row.destination_id)).parse()
+
+
+def read_records(tx: Tx, destination_ids: Sequence[str]) -> dict[str, DestinationRecord]:
+    """Read destinations with one statement and return them by ID. IDs that do not exist are omitted."""
+    if not destination_ids:
+        return {}
+    steady(tx)
+    return {
+        columns[0]: DestinationRecord(
+            DestinationRow._make(columns), tuple(sorted(filters.split())) if filters else (), duplicates or 0
+        )
+        for *columns, filters, duplicates in tx.rows(sql("destination_records"), (json.dumps(destination_ids),))
+    }
+
+
+def count_destinations(tx: Tx) -> tuple[int, int]:
+    """Return the number of destinations and how many of them are disabled. Removed destinations are not counted."""
+    total, disabled = tx.rows(sql("destination_counts"), (f"%{destinations.REMOVED}%",))[0]
+    return total, disabled

@@ -94,7 +94,8 @@ class OutcomeTable:
     overrides: Mapping[int, OutcomeKind] = field(default_factory=dict)
     duplicate_header: str = DUPLICATE_HEADER
     certificate: OutcomeKind = OutcomeKind.PERMANENT
-    _rows: tuple[Outcome, ...] = field(init=False, repr=False, compare=False)
+    _rows: dict[int, Outcome] = field(default_factory=dict, init=False, repr=False, compare=False)
+    """The outcome of each status that has been received so far."""
     _duplicate_name: bytes = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -124,7 +125,6 @@ class OutcomeTable:
         object.__setattr__(self, "overrides", overrides)
         object.__setattr__(self, "certificate", OutcomeKind(self.certificate))
         object.__setattr__(self, "_duplicate_name", self.duplicate_header.lower().encode("ascii"))
-        object.__setattr__(self, "_rows", tuple(self._outcome_for_status(status) for status in range(600)))
 
     @classmethod
     def build(
@@ -166,7 +166,9 @@ class OutcomeTable:
         if isinstance(observation, TransportFailure):
             return self._classify_failure(observation)
         status = observation.status
-        base_outcome = self._rows[status] if 0 <= status < 600 else Outcome(*_UNRECOGNIZED_STATUS, status=status)
+        base_outcome = self._rows.get(status)
+        if base_outcome is None:
+            base_outcome = self._rows[status] = self._outcome_for_status(status)
         retry_after: bytes | None = None
         is_duplicate = False
         for name, value in observation.headers:

@@ -185,8 +185,10 @@ def _read_file(ref: SecretRef) -> bytes:
         if not stat.S_ISREG(os.fstat(descriptor).st_mode):
             raise _unavailable_error(ref, "is not a regular file")
         # Read past the limit to allow for a line ending and to detect an oversized file.
-        with os.fdopen(descriptor, "rb", closefd=False) as file:
-            return file.read(MAX_SECRET_BYTES + 3)
+        content = b""
+        while chunk := os.read(descriptor, MAX_SECRET_BYTES + 3 - len(content)):
+            content += chunk
+        return content
     except OSError as error:
         raise _unavailable_error(ref, f"cannot be read ({errno.errorcode.get(error.errno or 0, 'error')})") from None
     finally:

@@ -9,6 +9,7 @@ import hashlib
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields, replace
+from functools import lru_cache
 from pathlib import PurePosixPath
 from typing import Any, Final, Self
 
@@ -27,6 +28,7 @@ from redrive.webhooks.url import ParsedUrl, parse_url
 
 MAX_EXCERPT_CHARS: Final = 1000
 MAX_FILTERS: Final = 64
+_MAX_SHARED: Final = 256
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,20 +148,22 @@ class DestinationSettings:
         return filters_of(self.event_types)
 
     def table(self) -> OutcomeTable:
-        """Build the table that maps this destination's responses to outcomes."""
-        return OutcomeTable.build(
-            self.acknowledge,
-            self.duplicate_status,
-            dict(self.overrides),
-            self.duplicate_header,
-            self.certificate,
-        )
+        """Return the table that maps responses to outcomes. Destinations with equal rules share one table."""
+        rules = (self.acknowledge, self.duplicate_status, self.overrides, self.duplicate_header, self.certificate)
+        try:
+            return _shared_table(*rules)
+        except TypeError:  # a rule is not hashable, such as overrides given as a list
+            return _shared_table.__wrapped__(*rules)
 
     def target(self, guard: AddressPolicy) -> ParsedUrl:
         """Parse the URL and check it against the SSRF policy. Raises ``ForbiddenAddress`` if it is blocked."""
         target = parse_url(self.url)
-        replace(guard, allow_http=guard.allow_http and self.allow_http).check_target(target)
+        self.address_policy(guard).check_target(target)
         return target
+
+    def address_policy(self, guard: AddressPolicy) -> AddressPolicy:
+        """Return the SSRF policy for this destination, which allows plain HTTP only if the destination does too."""
+        return _https_only(guard) if guard.allow_http and not self.allow_http else guard
 
     def tls(self) -> Tls:
         """Return the paths of the CA bundle, client certificate and client key."""
@@ -188,12 +192,11 @@ class DestinationSettings:
     def from_json(cls, text: str, *, url: str, scope: str | None, event_types: tuple[str, ...]) -> Self:
         """Load settings stored by :meth:`to_json`."""
         data: dict[str, Any] = json.loads(text)
-        field_names = {settings_field.name for settings_field in fields(cls)}
-        unknown_names = sorted(set(data) - field_names)
+        unknown_names = sorted(data.keys() - _FIELD_NAMES)
         if unknown_names:
             raise InvalidInput(f"a stored destination has settings that this version does not support: {unknown_names}")
-        data["policy"] = Policy.from_spec(json.dumps(data["policy"]))
-        data["timeouts"] = Timeouts(**data["timeouts"])
+        data["policy"] = _shared_policy(json.dumps(data["policy"]))
+        data["timeouts"] = _shared_timeouts(**data["timeouts"])
         # Older versions allowed names that some receivers confuse with reserved headers, such as Webhook_Id.
         data["headers"] = tuple((name, value) for name, value in data["headers"] if not is_reserved(name))
         data["overrides"] = tuple((status, kind) for status, kind in data["overrides"])
@@ -211,6 +214,33 @@ class DestinationSettings:
         return {"event_types": list(self.event_types) or ["*"], "scope": self.scope, **data}
 
 
+_FIELD_NAMES: Final = frozenset(settings_field.name for settings_field in fields(DestinationSettings))
+
+# Most destinations have the same rules, so each distinct value is built once and shared.
+_shared_timeouts = lru_cache(maxsize=_MAX_SHARED, typed=True)(Timeouts)
+
+
+@lru_cache(maxsize=_MAX_SHARED, typed=True)
+def _shared_table(
+    acknowledge: str,
+    duplicate_status: int | None,
+    overrides: tuple[tuple[str, str], ...],
+    duplicate_header: str,
+    certificate: str,
+) -> OutcomeTable:
+    return OutcomeTable.build(acknowledge, duplicate_status, dict(overrides), duplicate_header, certificate)
+
+
+@lru_cache(maxsize=_MAX_SHARED)
+def _shared_policy(spec: str) -> Policy:
+    return Policy.from_spec(spec)
+
+
+@lru_cache(maxsize=_MAX_SHARED)
+def _https_only(guard: AddressPolicy) -> AddressPolicy:
+    return replace(guard, allow_http=False)
+
+
 def _stored_secret(ref: str, until: int | None = None) -> SigningSecret:
     return SigningSecret(ref, None if until is None else Microseconds(until))
 
@@ -222,4 +252,4 @@ def filters_of(event_types: Sequence[str]) -> tuple[EventFilter, ...]:
 
 def policy_of(settings: str) -> Policy:
     """Extract the retry policy from stored settings, so that fields added by newer versions cannot break publishing."""
-    return Policy.from_spec(json.dumps(json.loads(settings)["policy"]))
+    return _shared_policy(json.dumps(json.loads(settings)["policy"]))

@@ -42,6 +42,7 @@ _MAX_SIGNATURES = 32
 _ID_PATTERN = re.compile(r"[!-\-/-~]{1,255}")  # visible ASCII without the full stop
 _DIGITS = re.compile(r"[0-9]{1,12}")
 _PREFIX_BYTES = tuple(prefix.encode() for prefix in (HMAC_PREFIX, PRIVATE_PREFIX, PUBLIC_PREFIX))
+_HMAC_PADS = tuple(bytes(byte ^ pad for byte in range(256)) for pad in (0x36, 0x5C))
 HEADERS = ("webhook-id", "webhook-timestamp", "webhook-signature")
 _CLOCK_HINT = "if the request was just sent, check the clocks of the sender and this host"
 
@@ -211,7 +212,7 @@ def _signature_maker(text: str, endpoint: bytes | None) -> Callable[[bytes], str
         encode = b2a_base64
         # HMAC (RFC 2104) with both keyed states precomputed. hmac.digest releases the GIL on every call, and
         # reacquiring it from a busy writer thread costs several times as much as the hash.
-        inner, outer = (hashlib.sha256(bytes(b ^ pad for b in key.ljust(64, b"\0"))) for pad in (0x36, 0x5C))
+        inner, outer = (hashlib.sha256(key.ljust(64, b"\0").translate(pad)) for pad in _HMAC_PADS)
 
         def v1(signed_content: bytes) -> str:
             inner_hash = inner.copy()

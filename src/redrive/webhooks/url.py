@@ -10,6 +10,7 @@ from __future__ import annotations
 import ipaddress
 import re
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Literal, NoReturn
 
 from redrive.errors import InvalidInput
@@ -69,6 +70,11 @@ def parse_url(text: str) -> ParsedUrl:
     """
     if not isinstance(text, str):
         _refuse(f"a URL must be text, not {type(text).__name__}")
+    return _parse_text(text)
+
+
+@lru_cache(maxsize=16)  # loading a destination validates its URL and then uses it
+def _parse_text(text: str) -> ParsedUrl:
     if not text:
         _refuse("the URL is empty")
     if len(text) > MAX_URL:
@@ -157,6 +163,8 @@ def _parse_authority(authority: str, default_port: int) -> tuple[str, int, bool]
     host, colon, port = authority.partition(":")
     port_number = _parse_port(port if colon else None, default_port)
     name = _normalize_host(host)
+    if not name[-1].isdigit():
+        return name, port_number, False
     try:
         return str(ipaddress.IPv4Address(name)), port_number, True
     except ValueError:

@@ -1,0 +1,26 @@
+-- Reading many webhook destinations with one statement.
+
+-- name: destination_records (postgres)
+-- The columns of destination_find, then the space-separated filters and the number of reported duplicates.
+-- $1 JSON array of destination IDs
+SELECT d.destination_id, d.tenant, d.name, d.scope, d.url, d.enabled, d.settings, d.disabled_at, d.disabled_why,
+       d.created_at, d.updated_at, d.probe_at, d.probe_seq, d.announced_at,
+       (SELECT string_agg(s.filter, ' ') FROM {schema}.subscription s WHERE s.destination_id = d.destination_id),
+       (SELECT sum(r.count)::bigint FROM {schema}.receiver_duplicate r WHERE r.destination = d.destination_id)
+FROM json_array_elements_text($1::text::json) AS j (destination_id)
+CROSS JOIN LATERAL (SELECT * FROM {schema}.destination d WHERE d.destination_id = j.destination_id OFFSET 0) AS d
+
+-- name: destination_records (sqlite)
+SELECT d.destination_id, d.tenant, d.name, d.scope, d.url, d.enabled, d.settings, d.disabled_at, d.disabled_why,
+       d.created_at, d.updated_at, d.probe_at, d.probe_seq, d.announced_at,
+       (SELECT group_concat(s.filter, ' ') FROM subscription s WHERE s.destination_id = d.destination_id),
+       (SELECT r.count FROM receiver_duplicate r WHERE r.destination = d.destination_id)
+FROM json_each(?1) j CROSS JOIN destination d ON d.destination_id = j.value
+
+-- name: destination_credentials
+-- The destinations that have a credential scope, and that scope.
+SELECT destination_id, credential FROM {schema}.destination WHERE credential IS NOT NULL
+
+-- name: destination_counts
+-- The number of destinations and of disabled ones, without removed destinations. $1 LIKE pattern of a removed name
+SELECT count(*), count(CASE WHEN enabled = 0 THEN 1 END) FROM {schema}.destination WHERE name NOT LIKE $1::text

@@ -1,0 +1,164 @@
+"""A destination prepared for sending: its parsed URL, request template and signer."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from functools import lru_cache
+from typing import Final
+
+from redrive import tracing
+from redrive.domain.policy import OnUnknown
+from redrive.errors import InvalidInput
+from redrive.ledger.tables.secret_expiry import rotation_hint
+from redrive.webhooks.guard import AddressPolicy
+from redrive.webhooks.headers import resolve_headers
+from redrive.webhooks.model import Destination
+from redrive.webhooks.outcomes import OutcomeTable
+from redrive.webhooks.secrets import Secret, SecretCache, SecretRef, SecretUnavailable, parse_ref
+from redrive.webhooks.sender.request import Guard, HttpEndpoint, RequestTemplate
+from redrive.webhooks.settings import DestinationSettings
+from redrive.webhooks.signing import Signer
+from redrive.webhooks.url import parse_url
+
+STALE_S: Final = 0.25
+"""Seconds for which a worker may keep using a cached destination after another process changes it."""
+VARYING: Final = (
+    b"Content-Type",
+    b"Webhook-Id",
+    b"Webhook-Timestamp",
+    b"Idempotency-Key",
+    b"Redrive-Event-Id",
+    b"Redrive-Event-Type",
+    b"Redrive-Attempt",
+    b"Redrive-Attempt-Id",
+)
+"""Per-request headers, in order. :data:`SIGNATURE` is appended if the destination has signing secrets."""
+SIGNATURE: Final = b"Webhook-Signature"
+
+
+@lru_cache(maxsize=256)
+def _address_check(policy: AddressPolicy) -> Guard:
+    """Return the policy's SSRF check, cached so that endpoints with equal policies can share connections."""
+    return policy.judge
+
+
+class CompiledDestination:
+    """A destination with its URL parsed and its outcome table built. Secrets are loaded on demand."""
+
+    def __init__(
+        self,
+        destination: Destination,
+        guard: AddressPolicy,
+        secrets: SecretCache,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        settings = destination.settings
+        self.destination = destination
+        self.settings: DestinationSettings = settings
+        self.enabled = destination.enabled
+        self.table: OutcomeTable = settings.table()
+        self.fresh = settings.policy.on_unknown is OnUnknown.HOLD
+        """Whether to use a new connection per request. A stale one could cause an unknown outcome and a manual review.
+        """
+        self._secrets = secrets
+        self._clock = clock
+        self._guard = settings.address_policy(guard)
+        target = parse_url(settings.url)
+        self.forbidden = False
+        try:
+            self._guard.check_target(target)
+        except Exception:
+            self.forbidden = True
+        self.path = target.target
+        self._target = target
+        self._refs = [(parse_ref(secret.ref), secret.until) for secret in settings.secrets]
+        self._signer: tuple[list[Secret], Signer] | None = None
+        self._cached_template: (
+            tuple[tuple[bytes | None, tuple[tuple[bytes, bytes], ...], bool, bool], RequestTemplate] | None
+        ) = None
+        self._prepared: tuple[RequestTemplate, Signer | None] | None = None
+        self._prepared_until = 0.0
+        self.traced = False
+        """Whether the request template ends with a trace context header."""
+
+    @property
+    def address(self) -> tuple[str, int]:
+        """The host and port that requests go to."""
+        return self._target.host, self._target.port
+
+    def ready(self, now_us: int) -> tuple[RequestTemplate, Signer | None]:
+        """Return the request template and the signer, or raise ``SecretUnavailable``.
+
+        Secrets are rechecked every :data:`STALE_S` seconds. Both objects are reused until a secret changes.
+        """
+        now = self._clock()
+        if self._prepared is None or now >= self._prepared_until:
+            self._prepared = None  # stop using the old secret even if reloading it fails
+            signer = self._current_signer(now_us)
+            self._prepared = (self._build_template(signed=signer is not None), signer)
+            self._prepared_until = now + STALE_S
+        return self._prepared
+
+    def _build_template(self, *, signed: bool) -> RequestTemplate:
+        settings = self.settings
+        authorization = None
+        if settings.proxy_authorization is not None:
+            authorization = self._secrets.resolve(parse_ref(settings.proxy_authorization)).reveal()
+        headers = tuple(resolve_headers(settings.headers, self._secrets.resolve))
+        self.traced = tracing.active is not None and not any(name.lower() == b"traceparent" for name, _ in headers)
+        cache_key = (authorization, headers, signed, self.traced)
+        if self._cached_template is None or self._cached_template[0] != cache_key:
+            target = self._target
+            endpoint = HttpEndpoint(
+                target.scheme,
+                target.host,
+                target.port,
+                _address_check(self._guard),
+                settings.tls(),
+                settings.proxy_address(authorization),
+                local_names=bool(self._guard.allowed_private),
+            )
+            # Reuse the endpoint and its connections. Only the proxy authorization can change its identity.
+            if self._cached_template is not None and self._cached_template[0][0] == authorization:
+                endpoint = self._cached_template[1].endpoint
+            template = RequestTemplate(
+                endpoint,
+                self.path,
+                VARYING + ((SIGNATURE,) if signed else ()) + ((tracing.HEADER,) if self.traced else ()),
+                cache_key[1],
+                settings.timeouts,
+                fresh=self.fresh,
+                max_response_body=settings.max_response_body,
+            )
+            self._cached_template = (cache_key, template)
+        return self._cached_template[1]
+
+    def _current_signer(self, now_us: int) -> Signer | None:
+        """Return a signer for all unexpired secrets, or None if the destination is configured without secrets."""
+        if not self._refs:
+            return None
+        refs = [ref for ref, until in self._refs if until is None or until > now_us]
+        if not refs:
+            raise SecretUnavailable(
+                "every signing secret has expired, and requests are never sent unsigned",
+                param="secrets",
+                hint=rotation_hint(self.destination.tenant, self.destination.name),
+            )
+        current_secrets = [self._secrets.resolve(ref) for ref in refs]
+        if self._signer is None or self._signer[0] != current_secrets:
+            try:
+                self._signer = (current_secrets, Signer(current_secrets, self.destination.destination_id))
+            except InvalidInput:
+                for ref, secret in zip(refs, current_secrets, strict=True):
+                    _check_signing_secret(ref, secret)
+                raise
+        return self._signer[1]
+
+
+def _check_signing_secret(ref: SecretRef, secret: Secret) -> None:
+    """Raise ``SecretUnavailable`` for a malformed secret, which is a local configuration error like a missing one."""
+    try:
+        Signer([secret])
+    except InvalidInput as exc:
+        raise SecretUnavailable(f"the secret {ref} cannot be used: {exc.message}", param="secrets") from None
