@@ -29,7 +29,7 @@ from redrive.webhooks.secrets import SecretCache
 from redrive.webhooks.settings import filters_of, policy_of
 
 MAX_CACHED: Final = 20_000
-"""Number of destinations that a worker keeps in memory, at about 4 KB each."""
+"""Number of destinations that a worker keeps in memory, at about 5 KB each."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -72,7 +72,7 @@ class CompiledDestination:
             self.forbidden = True
         self.path = target.target
         self._target = target
-        self._refs = [(parse_ref(secret.ref), secret.until) for secret in settings.secrets]
+        self._refs = tuple((parse_ref(secret.ref), secret.until) for secret in settings.secrets)
         self._signer: tuple[list[Secret], Signer] | None = None
         self._cached_template: (
             tuple[tuple[bytes | None, tuple[tuple[bytes, bytes], ...], bool, bool], RequestTemplate] | None

@@ -116,6 +116,11 @@ def read_records(tx: Tx, destination_ids: Sequence[str]) -> dict[str, Destinatio
     }
 
 
+def disabled_rows(tx: Tx) -> list[DestinationRow]:
+    """Return the disabled destinations, including removed ones, ordered by tenant and name."""
+    return [DestinationRow._make(row) for row in tx.rows(sql("destination_list_disabled"))]
+
+
 def count_destinations(tx: Tx) -> tuple[int, int]:
     """Return the number of destinations and how many of them are disabled. Removed destinations are not counted."""
     total, disabled = tx.rows(sql("destination_counts"), (f"%{destinations.REMOVED}%",))[0]

@@ -20,6 +20,7 @@ from redrive.ledger.tables import destinations
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
+from redrive.webhooks.model import disabled_rows
 
 _BATCH: Final = 1000
 """Number of deliveries cancelled per transaction."""
@@ -93,7 +94,7 @@ def finish(ledger: Ledger, actor: str, stop: threading.Event | None) -> int:
 
     def unfinished(tx: Tx) -> list[DestinationRow]:
         # Workers hold such deliveries instead of sending them, so older removals need no scan of their history.
-        removed = [row for row in destinations.listed(tx, None) if row.removed]
+        removed = [row for row in disabled_rows(tx) if row.removed]
         held = destinations.held_destinations(tx) if removed else set()
         return [
             row

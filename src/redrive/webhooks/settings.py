@@ -29,6 +29,7 @@ from redrive.webhooks.url import ParsedUrl, parse_url
 MAX_EXCERPT_CHARS: Final = 1000
 MAX_FILTERS: Final = 64
 _MAX_SHARED: Final = 256
+_DECODER: Final = json.JSONDecoder()
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,17 +192,16 @@ class DestinationSettings:
     @classmethod
     def from_json(cls, text: str, *, url: str, scope: str | None, event_types: tuple[str, ...]) -> Self:
         """Load settings stored by :meth:`to_json`."""
-        data: dict[str, Any] = json.loads(text)
-        unknown_names = sorted(data.keys() - _FIELD_NAMES)
-        if unknown_names:
-            raise InvalidInput(f"a stored destination has settings that this version does not support: {unknown_names}")
-        data["policy"] = _shared_policy(json.dumps(data["policy"]))
-        data["timeouts"] = _shared_timeouts(**data["timeouts"])
-        # Older versions allowed names that some receivers confuse with reserved headers, such as Webhook_Id.
-        data["headers"] = tuple((name, value) for name, value in data["headers"] if not is_reserved(name))
-        data["overrides"] = tuple((status, kind) for status, kind in data["overrides"])
-        data["secrets"] = tuple(_stored_secret(**item) for item in data["secrets"])
-        return cls(url=url, scope=scope, event_types=event_types, **data)
+        # Destinations often differ only in their secrets, so the rest of the text is parsed once for all of them.
+        before, key, after = text.partition(',"secrets":')
+        if key and after.startswith("["):
+            stored_secrets, end = _DECODER.raw_decode(after)
+            text = before + after[end:]
+        else:
+            stored_secrets = json.loads(text)["secrets"]
+        arguments = _shared_arguments(text)
+        secrets = tuple(_stored_secret(**item) for item in stored_secrets)
+        return cls(url=url, scope=scope, event_types=event_types, secrets=secrets, **arguments)
 
     def digest(self) -> str:
         """Return a hash of the settings, used to detect concurrent updates."""
@@ -218,6 +218,22 @@ _FIELD_NAMES: Final = frozenset(settings_field.name for settings_field in fields
 
 # Most destinations have the same rules, so each distinct value is built once and shared.
 _shared_timeouts = lru_cache(maxsize=_MAX_SHARED, typed=True)(Timeouts)
+
+
+@lru_cache(maxsize=_MAX_SHARED)
+def _shared_arguments(text: str) -> Mapping[str, Any]:
+    """Convert stored settings, except the secrets, to arguments of :class:`DestinationSettings`."""
+    data: dict[str, Any] = json.loads(text)
+    unknown_names = sorted(data.keys() - _FIELD_NAMES)
+    if unknown_names:
+        raise InvalidInput(f"a stored destination has settings that this version does not support: {unknown_names}")
+    data.pop("secrets", None)
+    data["policy"] = _shared_policy(json.dumps(data["policy"]))
+    data["timeouts"] = _shared_timeouts(**data["timeouts"])
+    # Older versions allowed names that some receivers confuse with reserved headers, such as Webhook_Id.
+    data["headers"] = tuple((name, value) for name, value in data["headers"] if not is_reserved(name))
+    data["overrides"] = tuple((status, kind) for status, kind in data["overrides"])
+    return data
 
 
 @lru_cache(maxsize=_MAX_SHARED, typed=True)

@@ -14,6 +14,7 @@ from redrive.ledger.tables import destinations
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
+from redrive.webhooks.model import disabled_rows, read_records
 
 CHUNK: Final = 1000
 GONE: Final = "410 Gone"
@@ -95,10 +96,9 @@ def finish(ledger: Ledger, stop: threading.Event | None) -> int:
     def query(tx: Tx) -> list[tuple[str, bool]]:
         # Runs without the write lock. Held deliveries are indexed. Finding those that should be held needs a scan
         # per disabled destination, but there are few of those.
-        rows = destinations.listed(tx, None)
-        enabled = {row.destination_id for row in rows if row.enabled}
-        held = sorted(destinations.held_destinations(tx) & enabled)
-        disabled = [row.destination_id for row in rows if not row.enabled and not row.removed]
+        disabled = [row.destination_id for row in disabled_rows(tx) if not row.removed]
+        records = read_records(tx, list(destinations.held_destinations(tx).difference(disabled)))
+        held = sorted(destination_id for destination_id, record in records.items() if record.row.enabled)
         return [(destination_id, False) for destination_id in held] + [
             (destination_id, True) for destination_id in disabled if destinations.has_waiting(tx, destination_id)
         ]

@@ -154,6 +154,7 @@ def _aton_part(part: str) -> int | None:
     return int(text) if re.fullmatch(r"[1-9][0-9]*", text) else None
 
 
+@lru_cache(maxsize=256)  # many destinations are on a few hosting services
 def _parse_authority(authority: str, default_port: int) -> tuple[str, int, bool]:
     if authority.startswith("["):
         host, bracket, port_suffix = authority[1:].partition("]")

@@ -24,3 +24,11 @@ SELECT destination_id, credential FROM {schema}.destination WHERE credential IS 
 -- name: destination_counts
 -- The number of destinations and of disabled ones, without removed destinations. $1 LIKE pattern of a removed name
 SELECT count(*), count(CASE WHEN enabled = 0 THEN 1 END) FROM {schema}.destination WHERE name NOT LIKE $1::text
+
+-- name: destination_list_disabled
+-- The disabled destinations, which include the removed ones, as rows of destination_find.
+SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
+       probe_at, probe_seq, announced_at
+FROM {schema}.destination
+WHERE enabled = 0
+ORDER BY tenant COLLATE "C", name COLLATE "C"
