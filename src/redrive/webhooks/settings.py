@@ -193,13 +193,13 @@ class DestinationSettings:
     def from_json(cls, text: str, *, url: str, scope: str | None, event_types: tuple[str, ...]) -> Self:
         """Load settings stored by :meth:`to_json`."""
         # Destinations often differ only in their secrets, so the rest of the text is parsed once for all of them.
-        before, key, after = text.partition(',"secrets":')
-        if key and after.startswith("["):
+        before, _, after = text.partition(',"secrets":')
+        if after.startswith("[") and text.count('"secrets"') == 1:
             stored_secrets, end = _DECODER.raw_decode(after)
-            text = before + after[end:]
+            arguments = _shared_arguments(before + after[end:])
         else:
+            arguments = _shared_arguments(text)
             stored_secrets = json.loads(text)["secrets"]
-        arguments = _shared_arguments(text)
         secrets = tuple(_stored_secret(**item) for item in stored_secrets)
         return cls(url=url, scope=scope, event_types=event_types, secrets=secrets, **arguments)
 
