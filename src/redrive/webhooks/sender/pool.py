@@ -18,13 +18,14 @@ from __future__ import annotations
 import asyncio
 from collections import OrderedDict
 from collections.abc import Hashable
+from itertools import chain, takewhile
 from typing import Final
 
 from redrive.webhooks.sender.protocol import NEVER, SenderConnection
 from redrive.webhooks.sender.request import HttpEndpoint
 
 TICK_S: Final = 0.02
-"""Seconds between deadline checks. One scan of all connections and waiters is cheaper than a timer per request."""
+"""Seconds between deadline checks. One scan of busy connections and waiters is cheaper than a timer per request."""
 
 SOON_S: Final = 1.0
 """A peer that closes within this many seconds of a response is assumed not to support keep-alive."""
@@ -89,6 +90,7 @@ class Pools:
         self._waiting: OrderedDict[EndpointPool, None] = OrderedDict()
         self._deadlines: dict[_Waiter, float] = {}
         self._open: set[SenderConnection] = set()
+        self._busy: set[SenderConnection] = set()
         self._unused: OrderedDict[SenderConnection, None] = OrderedDict()
         """The idle and watched connections of all pools, least recently used first."""
         self._no_keep_alive: OrderedDict[HttpEndpoint, None] = OrderedDict()
@@ -171,7 +173,7 @@ class Pools:
     def take_idle(self, pool: EndpointPool) -> SenderConnection:
         """Pop the most recently used idle connection. The pool must have one."""
         connection = pool.idle.pop()
-        del self._unused[connection]
+        self._mark_busy(connection)
         connection.deadline = NEVER
         return connection
 
@@ -207,6 +209,14 @@ class Pools:
         pool.taken += 1
         self.taken += 1
 
+    def _mark_busy(self, connection: SenderConnection) -> None:
+        del self._unused[connection]
+        self._busy.add(connection)
+
+    def _mark_unused(self, connection: SenderConnection) -> None:
+        self._busy.discard(connection)
+        self._unused[connection] = None
+
     def _close_least_recently_used(self) -> None:
         next(iter(self._unused)).close()
 
@@ -226,12 +236,12 @@ class Pools:
             else:
                 connection.deadline = now + (TRIAL_S if self._waiting else self._idle_s)
                 pool.watched.append(connection)
-                self._unused[connection] = None
+                self._mark_unused(connection)
             return
         if pool.keeps and pool.watched:
             watched, pool.watched = pool.watched, []
             for watched_connection in watched:
-                del self._unused[watched_connection]
+                self._mark_busy(watched_connection)
                 self._reuse(watched_connection, now)
         self._reuse(connection, now)
 
@@ -259,7 +269,7 @@ class Pools:
                 return
         connection.deadline = now + self._idle_s
         pool.idle.append(connection)
-        self._unused[connection] = None
+        self._mark_unused(connection)
 
     def _may_reuse(self, connection: SenderConnection) -> bool:
         """Decide whether to reuse a connection to an endpoint whose keep-alive support is unproven."""
@@ -341,6 +351,7 @@ class Pools:
     def opened(self, connection: SenderConnection) -> None:
         connection.max_age_at = self.loop.time() + self._max_age_s
         self._open.add(connection)
+        self._busy.add(connection)
         self._start_timer()
 
     def _start_timer(self) -> None:
@@ -349,6 +360,7 @@ class Pools:
 
     def closed(self, connection: SenderConnection) -> None:
         self._open.discard(connection)
+        self._busy.discard(connection)
         if self._closing is not None and not self._open and not self._closing.done():
             self._closing.set_result(None)
 
@@ -356,7 +368,11 @@ class Pools:
         now = self.loop.time()
         for waiter in [pending_waiter for pending_waiter, until in self._deadlines.items() if until <= now]:
             _abandon_waiter(waiter)
-        for connection in [open_connection for open_connection in self._open if open_connection.deadline <= now]:
+        # Unused connections expire in order, except that waiters shorten the deadlines of their pool's watched ones.
+        candidates = chain(self._busy, *(pool.watched for pool in self._waiting))
+        for connection in [candidate for candidate in candidates if candidate.deadline <= now]:
+            connection.expire()
+        for connection in list(takewhile(lambda unused: unused.deadline <= now, self._unused)):
             connection.expire()
         while len(self._unused) > MAX_IDLE:
             self._close_least_recently_used()
