@@ -193,6 +193,10 @@ class FaultyLedger:
         self._check("read_sync")
         return self._ledger.read_sync(query)
 
+    async def read(self, query: Callable[[Any], Any]) -> Any:
+        self._check("read")
+        return await self._ledger.read(query)
+
 
 def inject_faulty_ledger(app: Redrive) -> FaultyLedger:
     """Put a faulty ledger between the application's worker and its file."""

@@ -53,7 +53,7 @@ def test_a_webhook_whose_destination_cannot_be_read_was_not_attempted(tmp_path: 
         async def main() -> str:
             async with running_worker(app):
                 await until(lambda: "claim" in ledger.calls)
-                ledger.refuse["read_sync"] = LedgerUnavailable("no connection to spare")
+                ledger.refuse["read"] = LedgerUnavailable("no connection to spare")
                 delivery_id = (await app.publish_async("order.paid", {}, event_id=1)).deliveries[0]
                 await wait_for_deferral(app)
                 ledger.refuse.clear()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple
@@ -56,5 +56,9 @@ def bucket_names(bounds_s: Sequence[float]) -> tuple[str, ...]:
 
 def in_buckets(values: Sequence[int], bounds: Sequence[int]) -> list[int]:
     """Count sorted values into histogram buckets with these inclusive upper bounds, and a last bucket for the rest."""
+    if len(values) == 1:  # common when there are many destinations
+        counts = [0] * (len(bounds) + 1)
+        counts[bisect_left(bounds, values[0])] = 1
+        return counts
     cumulative_counts = [0, *(bisect_right(values, bound) for bound in bounds), len(values)]
     return [upper - lower for lower, upper in pairwise(cumulative_counts)]

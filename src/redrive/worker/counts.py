@@ -112,7 +112,8 @@ class AttemptCounters:
 
     def take(self) -> tuple[list[EndTally], list[AgesLeft]]:
         """Return the aggregated counts and reset them."""
-        tallies, ages_left = [], []
+        tallies = []
+        ages_left: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
         for (handler, destination, version, kind, category, *_), (outcome, times) in self._groups.items():
             durations_us = sorted(map(itemgetter(0), times))
             duplicates = len(durations_us) if outcome.flags & Flag.RECEIVER_DUPLICATE else 0
@@ -129,16 +130,12 @@ class AttemptCounters:
                 )
             )
             if outcome.kind in SUCCESS:
-                ages_left.append(
-                    AgesLeft(
-                        handler,
-                        version,
-                        [deadline_at - started_at - duration for duration, started_at, deadline_at in times],
-                    )
-                )
+                ages_left[handler, version] += [
+                    deadline_at - started_at - duration for duration, started_at, deadline_at in times
+                ]
         tallies += [
             EndTally(*handler_destination, WORKER_LOST.kind, WORKER_LOST.category, count)
             for handler_destination, count in self._lost.items()
         ]
         self._clear()
-        return tallies, ages_left
+        return tallies, [AgesLeft(handler, version, ages) for (handler, version), ages in ages_left.items()]

@@ -283,12 +283,12 @@ def next_due(at: int | None, us: int | None, nothing: str = "no pending deliveri
 
 def _startup_summary(session: CliSession, app: Redrive) -> str:
     from redrive.runtime.selection import select_handlers
+    from redrive.webhooks.model import count_destinations
 
     handlers = ", ".join(select_handlers(app))
     settings = app.worker_settings
-    destinations = app.destinations.list()
-    disabled_count = sum(not destination.enabled for destination in destinations)
-    destinations_text = plural(len(destinations), "destination") + (
+    destination_count, disabled_count = app.ledger.read_sync(count_destinations)
+    destinations_text = plural(destination_count, "destination") + (
         f" ({disabled_count} disabled)" if disabled_count else ""
     )
     broker = "" if app.mechanism == DATABASE else f", mechanism {redacted(app.mechanism)}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 from typing import Final
 
@@ -27,9 +28,9 @@ def report(tx: Tx, now: int, worker: int, report: WorkerReport, rules: BreakerRu
     Returns the destinations with recent failures whose circuit breaker is not closed.
     """
     minute = now - now % MINUTE
-    for tally in report.tenants:
-        row = (minute, worker, tally.tenant, tally.served, tally.dwell_us, tally.dwell_max_us)
-        tx.post(sql("tenant_minute_add"), row)
+    if report.tenants:
+        rows = [(tally.tenant, tally.served, tally.dwell_us, tally.dwell_max_us) for tally in report.tenants]
+        tx.post(sql("tenant_minute_add"), (minute, worker, json.dumps(rows, ensure_ascii=False)))
     tx.post(
         sql("worker_minute_add"),
         (minute, worker, report.claims, report.empty, report.lock_wait_us, report.attempts, report.busy_us),

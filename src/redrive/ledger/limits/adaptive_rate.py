@@ -42,8 +42,12 @@ def changes(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> dict[Gate,
         for kind, name, tokens, per_us, changed_at in tx.rows(sql("gates_paced"))
     }
     counts_by_gate: dict[Gate, list[int]] = {}
+    # Look up the scope only of destinations that may have a rate, so that the other destinations cost no query.
+    paced_names = {gate.name for gate in current_rates}
+    if any(gate.kind is GateKind.CREDENTIAL for gate in current_rates):
+        paced_names |= {name for name, scope in tx.rows(sql("destination_credentials")) if scope in paced_names}
     for tally in tallies:
-        if tally.throttled or current_rates:
+        if tally.throttled or tally.destination in paced_names:
             counts = counts_by_gate.setdefault(gates.answering(tx, WEBHOOK, tally.destination), [0, 0])
             counts[0] += tally.succeeded
             counts[1] += tally.throttled

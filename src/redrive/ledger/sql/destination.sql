@@ -12,7 +12,15 @@ SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at,
 FROM {schema}.destination
 WHERE tenant = $1::text AND name = $2::text
 
--- name: destination_list
+-- name: destination_list (sqlite)
+-- SQLite cannot use the index for "?1 IS NULL OR tenant = ?1". Any blob sorts after any text.
+SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
+       probe_at, probe_seq, announced_at
+FROM destination
+WHERE tenant BETWEEN coalesce(?1, '') AND coalesce(?1, x'00')
+ORDER BY tenant, name
+
+-- name: destination_list (postgres)
 SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
        probe_at, probe_seq, announced_at
 FROM {schema}.destination
