@@ -1,6 +1,6 @@
 # Run `make` to list the targets.
 .DEFAULT_GOAL := help
-.PHONY: help setup demo sweep test test-quick test-full coverage check docs lock bench bench-growth bench-recovery bench-api bench-console bench-sweep bench-mechanisms bench-tuning pictures clean
+.PHONY: help setup demo sweep test test-quick test-full coverage check docs lock bench bench-saas bench-growth bench-recovery bench-api bench-console bench-sweep bench-mechanisms bench-tuning pictures clean
 PY := .venv/bin/python
 
 help: ## List the targets
@@ -45,6 +45,10 @@ bench: ## Benchmark redrive against comparable libraries
 	@tools/setup --services
 	@mkdir -p build
 	@status=0; for script in failures fleet run; do $(PY) benchmarks/$$script.py || status=1; done; exit $$status
+
+bench-saas: ## Benchmark production traffic: 10,000 tenants at default settings (ARGS="--runs 1" passes options)
+	@tools/setup --bench
+	@$(PY) benchmarks/saas.py $(ARGS)
 
 bench-growth: ## Benchmark a million waiting deliveries, five million finished ones and a long-lived snapshot
 	@tools/setup --bench

@@ -143,11 +143,13 @@ def run_on_uvloop(main: Any) -> Any:
 class Sink:
     """``sink.c`` compiled and running in its own process."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, *arguments: Path) -> None:
         program = folder / "sink"
         compiler = os.environ.get("CC", "cc")
         subprocess.run([compiler, "-O2", "-Wall", "-Wextra", "-o", program, HERE / "sink.c"], check=True)
-        self._process = subprocess.Popen([program], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self._process = subprocess.Popen(
+            [program, *arguments], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        )
         if hasattr(os, "sched_setaffinity") and len(cores := os.sched_getaffinity(0)) > 1:
             # Where the scheduler puts the sink decides more than the client does: one place, for ours and for the peer.
             os.sched_setaffinity(self._process.pid, {max(cores)})

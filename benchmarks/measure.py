@@ -12,6 +12,7 @@ Read from outside, so that it measures ours and any peer alike:
 - statements: the calls that ``pg_stat_statements`` counted in this database (top-level ones, transaction words
   included); where that is not loaded, the transactions that ``pg_stat_database`` counted, which a backend reports at
   most once a second, so it is only a guide. ``statements_are`` says which.
+- page reads: the shared buffers that those statements read, from memory or disk. 0 without ``pg_stat_statements``.
 - the server's CPU: user and system time of the postmaster, of its children that are alive and (``cutime``) of those
   that ended. A child that ends is counted by its parent in the same moment, so one read of the postmaster before the
   children and one after, repeated until they agree, loses nothing.
@@ -43,10 +44,11 @@ SAMPLE_S = 0.05
 PAGE_MIB = os.sysconf("SC_PAGE_SIZE") / 1024 / 1024
 
 STATEMENTS = """
-    SELECT coalesce(sum(s.calls), 0) FROM pg_stat_statements s JOIN pg_database d ON d.oid = s.dbid
+    SELECT coalesce(sum(s.calls), 0), coalesce(sum(s.shared_blks_hit + s.shared_blks_read), 0)
+    FROM pg_stat_statements s JOIN pg_database d ON d.oid = s.dbid
     WHERE d.datname = current_database()
 """
-TRANSACTIONS = "SELECT xact_commit + xact_rollback FROM pg_stat_database WHERE datname = current_database()"
+TRANSACTIONS = "SELECT xact_commit + xact_rollback, 0 FROM pg_stat_database WHERE datname = current_database()"
 
 
 def _fields(pid: int) -> list[int] | None:
@@ -101,13 +103,15 @@ class Cost:
     worker_cpu_s: float
     """Of all worker processes together."""
     server_cpu_s: float
+    page_reads: int
 
     def per_item(self, count: int) -> dict[str, Any]:
-        """``wal_bytes``, ``statements``, ``cpu_us`` (workers) and ``server_cpu_us`` for each of ``count`` items."""
+        """Return the cost of each of ``count`` items. ``cpu_us`` is the workers' CPU time."""
         return {
             "wal_bytes": self.wal_bytes / count,
             "statements": self.statements / count,
             "statements_are": self.statements_are,
+            "page_reads": self.page_reads / count,
             "cpu_us": self.worker_cpu_s / count * 1e6,
             "server_cpu_us": self.server_cpu_s / count * 1e6,
         }
@@ -117,6 +121,7 @@ class Cost:
 class _Reading:
     lsn: int
     statements: int
+    page_reads: int
     workers: float
     server: float
 
@@ -168,6 +173,7 @@ class Meter:
             statements_are="statements" if self._statements else "transactions",
             worker_cpu_s=last.workers - first.workers,
             server_cpu_s=last.server - first.server,
+            page_reads=last.page_reads - first.page_reads,
         )
 
     def _enable_pg_stat_statements(self) -> bool:
@@ -186,7 +192,8 @@ class Meter:
         workers = sum(process_cpu_s(pid) for pid in self._workers)
         server = family_cpu_s(self.server_pid)
         lsn = int(self._value("SELECT pg_current_wal_lsn() - '0/0'::pg_lsn"))
-        return _Reading(lsn, int(self._value(STATEMENTS if self._statements else TRANSACTIONS)), workers, server)
+        ((statements, page_reads),) = self._conn.execute(STATEMENTS if self._statements else TRANSACTIONS)
+        return _Reading(lsn, int(statements), int(page_reads), workers, server)
 
 
 @contextmanager

@@ -23,7 +23,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from common import SECRET_NAME
-from peers.child import BATCH, PATH, Pickup, body, heard, tell
+from peers.child import BATCH, PATH, Pickup, body, read_command, send_event
 
 from redrive import Redrive
 from redrive.app import JobSpec
@@ -69,7 +69,7 @@ class Progress:
             self._tell()
 
     def _tell(self) -> None:
-        tell("progress", handled=self._handled, first=self._first)
+        send_event("progress", handled=self._handled, first=self._first)
 
     async def _report(self) -> None:
         last = 0
@@ -107,7 +107,7 @@ def with_noop(app: Redrive, progress: Progress | None) -> None:
 
 
 def wait_for_go() -> None:
-    tell("ready")
+    send_event("ready")
     sys.stdin.readline()
 
 
@@ -142,7 +142,7 @@ def enqueue(arguments: argparse.Namespace) -> None:
                 app.enqueue_many([JobSpec("noop", {"n": number}, key=number) for number in numbers])
             else:
                 app.publish_many([Event("order.paid", body(number), number) for number in numbers])
-        tell("done", took_s=(now_ns() - started_ns) / 1e9)
+        send_event("done", took_s=(now_ns() - started_ns) / 1e9)
         sys.stdin.readline()
 
 
@@ -153,12 +153,12 @@ async def _enqueue_single(app: Redrive, count: int) -> None:
         for number in numbers:
             await app.enqueue_async("noop", {"n": number}, key=number)
 
-    tell("ready")
-    await heard()
+    send_event("ready")
+    await read_command()
     started_ns = now_ns()
     await asyncio.gather(*(producer() for _ in range(SINGLE_TASKS)))
-    tell("done", took_s=(now_ns() - started_ns) / 1e9)
-    await heard()
+    send_event("done", took_s=(now_ns() - started_ns) / 1e9)
+    await read_command()
 
 
 # -- work --------------------------------------------------------------------------------------------
@@ -217,8 +217,8 @@ async def _pickup(app: Redrive, count: int) -> None:
     stop = asyncio.Event()
     worker = asyncio.create_task(app.work(stop=stop))
     await asyncio.sleep(SETTLE_S)
-    tell("ready")
-    await heard()
+    send_event("ready")
+    await read_command()
 
     async def enqueue_stamp(sent_ns: int) -> Any:
         return await app.enqueue_async("stamp", sent_ns, key=sent_ns)
@@ -226,8 +226,8 @@ async def _pickup(app: Redrive, count: int) -> None:
     started_ns = now_ns()
     samples = await pickup.measure(count, enqueue_stamp)
     took_s = (now_ns() - started_ns) / 1e9
-    tell("done", took_s=took_s, samples=samples, closed=closed[len(closed) - len(samples) :])
-    await heard()
+    send_event("done", took_s=took_s, samples=samples, closed=closed[len(closed) - len(samples) :])
+    await read_command()
     stop.set()
     await worker
 

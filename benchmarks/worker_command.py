@@ -40,6 +40,12 @@ def new_ledger(database: str, arguments: argparse.Namespace) -> Iterator[str]:
         yield server.url()
 
 
+def environment(**variables: str) -> dict[str, str]:
+    """Return the environment for a child process that imports the benchmarks."""
+    path = os.pathsep.join(filter(None, [os.environ.get("PYTHONPATH"), str(HERE)]))
+    return {**os.environ, "PYTHONPATH": path, **variables}
+
+
 @contextmanager
 def running(command: str, folder: Path, url: str) -> Iterator[subprocess.Popen[bytes]]:
     """Run ``python -m COMMAND`` in ``folder``, and stop it gracefully when the block ends."""
@@ -48,7 +54,7 @@ def running(command: str, folder: Path, url: str) -> Iterator[subprocess.Popen[b
         worker = subprocess.Popen(
             [sys.executable, "-m", *command.split()],
             cwd=folder,
-            env={**os.environ, "PYTHONPATH": str(HERE), "BENCH_URL": url},
+            env=environment(BENCH_URL=url),
             stdout=output,
             stderr=output,
             start_new_session=True,
