@@ -1,6 +1,6 @@
 # Run `make` to list the targets.
 .DEFAULT_GOAL := help
-.PHONY: help setup demo sweep test test-quick test-full coverage check docs lock bench bench-saas bench-growth bench-recovery bench-api bench-console bench-sweep bench-mechanisms bench-tuning pictures clean
+.PHONY: help setup demo sweep test test-quick test-full coverage check docs lock bench bench-saas bench-fairness bench-report bench-growth bench-recovery bench-api bench-console bench-sweep bench-mechanisms bench-tuning pictures clean
 PY := .venv/bin/python
 
 help: ## List the targets
@@ -50,10 +50,17 @@ bench-saas: ## Benchmark production traffic: 10,000 tenants at default settings 
 	@tools/setup --bench
 	@$(PY) benchmarks/saas.py $(ARGS)
 
+bench-fairness: ## Benchmark fair scheduling against first in, first out
+	@tools/setup --bench
+	@$(PY) benchmarks/run.py --only 'fair_*' --output build/bench-fairness.json $(ARGS)
+
+bench-report: ## Copy the results of bench-saas, bench-fairness and bench-growth into the manual
+	@$(PY) benchmarks/report.py $(ARGS)
+
 bench-growth: ## Benchmark a million waiting deliveries, five million finished ones and a long-lived snapshot
 	@tools/setup --bench
 	@mkdir -p build
-	@$(PY) benchmarks/growth.py
+	@$(PY) benchmarks/growth.py $(ARGS)
 
 bench-recovery: ## Benchmark replaying and retrying 100,000 deliveries
 	@tools/setup --bench

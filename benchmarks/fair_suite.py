@@ -128,7 +128,7 @@ class Suite:
                     sides = [side for side in SIDES if any(side in benchmark.sides for benchmark in load_benchmarks)]
                     runs = self._measure_load(*key, sides, url)
                     results |= {
-                        benchmark.name: record(benchmark, runs, self._loads[benchmark.load])
+                        benchmark.name: record(benchmark, runs, self._loads[benchmark.load]) | {"scale": self._scale}
                         for benchmark in load_benchmarks
                     }
             except (Missing, PeerFailed) as error:

@@ -23,9 +23,11 @@ from typing import Any
 
 import growth_fill
 import psycopg
+from fair_suite import about as postgres_versions
 from growth_drive import Drained, drain, pinned, worker
 from measure import rss_thirds
 from postgres_server import benchmark_server
+from run import machine
 from tests.services.postgres import PostgresServer
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -109,8 +111,16 @@ class Growth:
         self._drop(waiting)
         self._drop(finished)
         empty = median(rates["empty"])
+        titles = {"waiting": "2,000,000 waiting deliveries", "finished": "5,000,000 finished deliveries"}
         return [
-            Row(f"with {name}", median(rates[name]), empty, "jobs/s, against an empty ledger", 0.9, runs=rates[name])
+            Row(
+                f"with {titles[name]}",
+                median(rates[name]),
+                empty,
+                "jobs/s, against an empty ledger",
+                0.9,
+                runs=rates[name],
+            )
             for name in ("waiting", "finished")
         ]
 
@@ -125,10 +135,10 @@ class Growth:
             _log(f"last fifth: unpinned {unpinned_rates[-1]:,.0f}/s, pinned {pinned_rates[-1]:,.0f}/s")
         return [
             Row(
-                "pinned xmin, last 20%",
+                "open snapshot, last fifth of the jobs",
                 median(pinned_rates),
                 median(unpinned_rates),
-                "jobs/s, against unpinned",
+                "jobs/s, against no snapshot",
                 0.7,
                 runs=pinned_rates,
             )
@@ -254,6 +264,7 @@ def main() -> int:
                 _log(name)
                 rows += scenario(growth)
     show(rows, f"PostgreSQL, one worker process, {arguments.slots} slots; medians of {arguments.runs}")
+    about = machine() | postgres_versions()
     record: dict[str, Any] = {
         row.name: {
             "value": row.value,
@@ -264,6 +275,7 @@ def main() -> int:
             "met": row.met,
             "runs": row.runs,
             "scale": arguments.scale,
+            "machine": about,
         }
         for row in rows
     }

@@ -10,6 +10,7 @@ compares medians. Prints a table and writes ``build/bench.json``. Exit status 1:
 from __future__ import annotations
 
 import argparse
+import fnmatch
 import json
 import os
 import platform
@@ -325,7 +326,7 @@ def main() -> int:
     parser.add_argument("--runs", type=int, default=5)
     parser.add_argument("--fair-runs", type=int, default=3, help="of the fairness benchmarks (fair_...)")
     parser.add_argument("--scale", type=float, default=1.0, help="of the fairness benchmarks' loads, for trials")
-    parser.add_argument("--only", choices=names, action="append", help="may be given more than once")
+    parser.add_argument("--only", action="append", help=f"a name or pattern, repeatable: {', '.join(names)}")
     parser.add_argument("--quick", action="store_true", help="small counts: to see that it works, not to quote")
     parser.add_argument("--check", action="store_true", help="redrive's verify must be clean after every run")
     parser.add_argument("--slots", type=int, default=0, help="instead of each benchmark's own")
@@ -333,10 +334,12 @@ def main() -> int:
     arguments = parser.parse_args()
     if min(arguments.runs, arguments.fair_runs) < 1 or arguments.slots < 0 or not 0 < arguments.scale <= 1:
         parser.error("--runs and --fair-runs are at least 1, --slots at least 0, --scale is above 0 and at most 1")
+    if unknown := [pattern for pattern in arguments.only or () if not fnmatch.filter(names, pattern)]:
+        parser.error(f"--only {unknown[0]} matches no benchmark: see --help for the names")
     # Beside the result, so that the disk under test is the project's and not a memory-backed temporary folder.
     arguments.output.parent.mkdir(parents=True, exist_ok=True)
     results: dict[str, dict[str, object]] = {}
-    selected = [name for name in names if arguments.only is None or name in arguments.only]
+    selected = [name for name in names if any(fnmatch.fnmatch(name, pattern) for pattern in arguments.only or ["*"])]
     on_postgres = [name for name in postgres_suite.NAMES if name in selected]
     fair = [name for name in fair_suite.NAMES if name in selected]
     with tempfile.TemporaryDirectory(prefix="bench-", dir=arguments.output.parent) as folder:

@@ -18,7 +18,6 @@ from common import Figures, percentile, run_child
 from growth_drive import pinned
 from measure import Meter
 from peers.child import BATCH
-from psycopg import sql
 from saas_rig import (
     RATE,
     REDRIVE_WORKER,
@@ -28,11 +27,12 @@ from saas_rig import (
     application,
     arrivals,
     ledger_bytes,
+    purge,
     wait_for_outcomes,
 )
 from worker_command import environment
 
-from redrive import UNIQUE, JobSpec, Redrive, RetentionRules
+from redrive import UNIQUE, JobSpec, Redrive
 from redrive.domain.policy import JOBS
 
 STEADY_S = 20
@@ -44,7 +44,6 @@ STORED = 50_000
 FAILURES = 100_000
 PICKUPS = 200
 COMMAND_RUNS = 5
-DAY_US = 86_400_000_000
 
 
 def _measure_arrivals(
@@ -149,18 +148,6 @@ def after_history(rig: Rig, *, snapshot: bool) -> Figures:
         return _measure_arrivals(rig, url, workers, _enqueuer(rig, app, 1), range(history, count))
 
 
-def _purge(url: str, days_ahead: int) -> None:
-    """Apply a retention period of one day, with the ledger's clock moved ahead."""
-    with psycopg.connect(url, autocommit=True) as conn:
-        database, now_us = sql.Identifier(conn.info.dbname), time.time_ns() // 1000 + days_ahead * DAY_US
-        conn.execute(sql.SQL("ALTER DATABASE {} SET redrive.now = {}").format(database, str(now_us)))
-        with application(url) as app:
-            app.operations.purge(RetentionRules(delivered=DAY_US), actor="benchmark")
-        conn.execute(sql.SQL("ALTER DATABASE {} RESET redrive.now").format(database))
-        if conn.execute("SELECT 1 FROM redrive.delivery LIMIT 1").fetchone():
-            raise RunFailed("the purge did not delete every finished job")
-
-
 def storage(rig: Rig) -> Figures:
     """Measure the cost of keyless jobs in batches, their size when finished, and their size after retention.
 
@@ -170,7 +157,7 @@ def storage(rig: Rig) -> Figures:
     with rig.database(rig.ledger()) as url:
         with application(url) as app, rig.workers(REDRIVE_WORKER, url, jobs=rig.tenants, BENCH_HANDLERS="1") as workers:
             _run_batches(rig, url, app, workers, range(rig.tenants))
-        _purge(url, days_ahead=3)
+        purge(url, days_ahead=3)
         empty_bytes = ledger_bytes(url, "VACUUM FULL")
         with (
             application(url) as app,
@@ -182,7 +169,7 @@ def storage(rig: Rig) -> Figures:
             _run_batches(rig, url, app, workers, range(1, 1 + count))
             cost = meter.stop().per_item(count)
         finished_bytes = ledger_bytes(url) - empty_bytes
-        _purge(url, days_ahead=6)
+        purge(url, days_ahead=6)
         leftover_bytes = ledger_bytes(url, "VACUUM FULL") - empty_bytes
     # Whole bytes, because tables grow by pages: the purge's own audit entry can add one.
     return {**cost, "disk_bytes": finished_bytes / count, "leftover_bytes": max(0, round(leftover_bytes / count))}

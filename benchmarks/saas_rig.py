@@ -16,7 +16,9 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import psycopg
 from common import SECRET, SECRET_NAME, Sink
+from psycopg import sql
 from worker_command import environment, start_times
 
 if TYPE_CHECKING:
@@ -30,6 +32,7 @@ RATE = 100
 FIRST_ADDRESS = IPv4Address("127.1.0.1")
 START_LIMIT_S = 60
 POLL_S = 0.02
+DAY_US = 86_400_000_000
 WORKER_STARTS = "worker-starts"
 REDRIVE_WORKER = (sys.executable, "-m", "redrive", "worker", "--app", "saas_app:app")
 
@@ -221,8 +224,6 @@ class Rig:
 
 def ledger_bytes(url: str, vacuum: str = "VACUUM") -> int:
     """Vacuum the database, and return the size of the ledger's tables and indexes."""
-    import psycopg
-
     with psycopg.connect(url, autocommit=True) as conn:
         conn.execute(vacuum.encode())
         ((size,),) = conn.execute(
@@ -234,9 +235,21 @@ def ledger_bytes(url: str, vacuum: str = "VACUUM") -> int:
 
 def wait_for_outcomes(url: str, workers: Workers, limit_s: float) -> None:
     """Wait until the ledger has recorded every delivery as successful."""
-    import psycopg
-
     with psycopg.connect(url, autocommit=True) as conn:
         query = "SELECT 1 FROM redrive.delivery_state WHERE disposition <> 2 LIMIT 1"
         if not workers.wait(lambda: conn.execute(query).fetchone() is None, limit_s):
             raise RunFailed(f"cut off after {limit_s:g} s: the ledger has not recorded every success")
+
+
+def purge(url: str, days_ahead: int) -> None:
+    """Apply a retention period of one day, with the ledger's clock moved ahead."""
+    from redrive import RetentionRules
+
+    with psycopg.connect(url, autocommit=True) as conn:
+        database, now_us = sql.Identifier(conn.info.dbname), time.time_ns() // 1000 + days_ahead * DAY_US
+        conn.execute(sql.SQL("ALTER DATABASE {} SET redrive.now = {}").format(database, str(now_us)))
+        with application(url) as app:
+            app.operations.purge(RetentionRules(delivered=DAY_US), actor="benchmark")
+        conn.execute(sql.SQL("ALTER DATABASE {} RESET redrive.now").format(database))
+        if conn.execute("SELECT 1 FROM redrive.delivery LIMIT 1").fetchone():
+            raise RunFailed("the purge did not delete every finished delivery")

@@ -23,6 +23,7 @@ from saas_rig import (
     application,
     arrivals,
     ledger_bytes,
+    purge,
     tenant_name,
     wait_for_outcomes,
 )
@@ -134,7 +135,7 @@ def cost(rig: Rig) -> Figures:
     singles = rig.scaled(STEADY_S * RATE)
     with rig.database(_destinations(rig, rig.tenants)) as url, application(url, rig.receiver.port) as app:
         rig.receiver.reset()
-        empty_bytes = ledger_bytes(url)
+        empty_bytes = ledger_bytes(url, "VACUUM FULL")
         with (
             rig.workers(REDRIVE_WORKER, url, BENCH_PORT=str(rig.receiver.port)) as workers,
             Meter(url, workers.pids) as meter,
@@ -158,4 +159,12 @@ def cost(rig: Rig) -> Figures:
                 app.publish("order.paid", body(n), event_id=rig.tenants + n, tenant=rig.scattered_tenant(n))
             wait_for(1 + rig.tenants + singles)
             single_cost = meter.stop().per_item(singles)
-    return {"disk_bytes": disk_bytes, **single_cost, **{f"batch_{key}": value for key, value in batch_cost.items()}}
+            wait_for_outcomes(url, workers, rig.limit_s)
+        purge(url, days_ahead=3)
+        leftover_bytes = (ledger_bytes(url, "VACUUM FULL") - empty_bytes) / (rig.tenants + singles)
+    return {
+        "disk_bytes": disk_bytes,
+        "leftover_bytes": leftover_bytes,
+        **single_cost,
+        **{f"batch_{key}": value for key, value in batch_cost.items()},
+    }
