@@ -96,7 +96,7 @@ def describe_run(arguments: argparse.Namespace) -> dict[str, Any]:
     return {
         "scale": arguments.scale,
         "runs": arguments.runs,
-        "commit": git.stdout.decode().strip(),
+        "commit": git.stdout.decode().strip() or SOURCE.name,
         "machine": {**machine(), **postgres_suite.about()},
     }
 

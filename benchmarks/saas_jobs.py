@@ -152,6 +152,7 @@ def storage(rig: Rig) -> Figures:
     """Measure the cost of keyless jobs in batches, their size when finished, and their size after retention.
 
     One job per tenant is run and purged first, so that rows that exist once per tenant are not counted per job.
+    The state table is vacuumed after each batch, so that its space is reused as it is under steady traffic.
     """
     count = rig.scaled(STORED)
     with rig.database(rig.ledger()) as url:
@@ -163,10 +164,13 @@ def storage(rig: Rig) -> Figures:
             application(url) as app,
             rig.workers(REDRIVE_WORKER, url, jobs=1 + count, BENCH_HANDLERS="1") as workers,
             Meter(url, workers.pids) as meter,
+            psycopg.connect(url, autocommit=True) as conn,
         ):
             _run_batches(rig, url, app, workers, range(1))
             meter.start()
-            _run_batches(rig, url, app, workers, range(1, 1 + count))
+            for first in range(1, 1 + count, BATCH):
+                _run_batches(rig, url, app, workers, range(first, min(first + BATCH, 1 + count)))
+                conn.execute("VACUUM redrive.delivery_state")
             cost = meter.stop().per_item(count)
         finished_bytes = ledger_bytes(url) - empty_bytes
         purge(url, days_ahead=6)

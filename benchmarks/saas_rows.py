@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from statistics import median
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from common import Figures
+if TYPE_CHECKING:
+    from common import Figures
 
 FORMATS = {
     "rate": "{:,.0f}/s",
