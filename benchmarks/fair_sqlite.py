@@ -49,29 +49,20 @@ def first_in_first_out(
     turns: SqliteRotation,
     *,
     solo: bool,
+    without: Sequence[tuple[str, str]] = (),
 ) -> ClaimResult:
     """In the place of ``redrive.ledger.sqlite.reserve.reserve``."""
     limit = 0 if solo else sum(wants)
-    rows: list[tuple[list[Any], bytes]] = []
-    tx.conn.text_factory = bytes
-    try:
-        for route, priority in ((route, priority) for route in routes for priority in range(4)):
-            if len(rows) < limit:
-                table, payloads = tx.rows(FIFO, (route, priority, now, limit - len(rows)))[0]
-                end = 0
-                for row in json.loads(table.decode()):
-                    begin, end = end, end + row[15]
-                    rows.append((row, payloads[begin:end]))
-    finally:
-        tx.conn.text_factory = str
-    if rows:
-        seqs = json.dumps([row[0] for row, _ in rows])
-        if tx.run(sql("reserve_update"), (seqs, now, worker, now + lease_us)) != len(rows):
-            raise SystemExit("fifo_sqlite.sql selected what cannot be reserved")
-    return ClaimResult(
-        [reserving._lease(row, payload, now, now + lease_us) for row, payload in rows],
-        [now - row[-1] for row, _ in rows],
-    )
+    seqs: list[int] = []
+    for route, priority in ((route, priority) for route in routes for priority in range(4)):
+        if len(seqs) < limit:
+            seqs += [seq for (seq,) in tx.rows(FIFO, (route, priority, now, limit - len(seqs)))]
+    if not seqs:
+        return ClaimResult([], [])
+    leases, wait_times = reserving._read_leases(tx, seqs, now, now + lease_us)
+    if tx.run(sql("reserve_update"), (json.dumps(seqs), now, worker, now + lease_us)) != len(seqs):
+        raise SystemExit("fifo_sqlite.sql selected what cannot be reserved")
+    return ClaimResult(leases, wait_times)
 
 
 def application(arguments: argparse.Namespace) -> Redrive:
