@@ -26,8 +26,9 @@ from saas_rig import (
     Workers,
     application,
     arrivals,
-    ledger_bytes,
+    bytes_per_delivery,
     purge,
+    table_sizes,
     wait_for_outcomes,
 )
 from worker_command import environment
@@ -159,7 +160,7 @@ def storage(rig: Rig) -> Figures:
         with application(url) as app, rig.workers(REDRIVE_WORKER, url, jobs=rig.tenants, BENCH_HANDLERS="1") as workers:
             _run_batches(rig, url, app, workers, range(rig.tenants))
         purge(url, days_ahead=3)
-        empty_bytes = ledger_bytes(url, "VACUUM FULL")
+        empty = table_sizes(url, "VACUUM FULL")
         with (
             application(url) as app,
             rig.workers(REDRIVE_WORKER, url, jobs=1 + count, BENCH_HANDLERS="1") as workers,
@@ -172,11 +173,10 @@ def storage(rig: Rig) -> Figures:
                 _run_batches(rig, url, app, workers, range(first, min(first + BATCH, 1 + count)))
                 conn.execute("VACUUM redrive.delivery_state")
             cost = meter.stop().per_item(count)
-        finished_bytes = ledger_bytes(url) - empty_bytes
+        disk_bytes = bytes_per_delivery(empty, table_sizes(url), count)
         purge(url, days_ahead=6)
-        leftover_bytes = ledger_bytes(url, "VACUUM FULL") - empty_bytes
-    # Whole bytes, because tables grow by pages: the purge's own audit entry can add one.
-    return {**cost, "disk_bytes": finished_bytes / count, "leftover_bytes": max(0, round(leftover_bytes / count))}
+        leftover_bytes = bytes_per_delivery(empty, table_sizes(url, "VACUUM FULL"), count)
+    return {**cost, "disk_bytes": disk_bytes, "leftover_bytes": leftover_bytes}
 
 
 def isolation(rig: Rig, *, failures: bool) -> Figures:

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from ipaddress import IPv4Address
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 import psycopg
 from common import SECRET, SECRET_NAME, Sink
@@ -222,15 +222,30 @@ class Rig:
         return self.template("ledger", create)
 
 
-def ledger_bytes(url: str, vacuum: str = "VACUUM") -> int:
-    """Vacuum the database, and return the size of the ledger's tables and indexes."""
+class TableSize(NamedTuple):
+    rows: int
+    bytes: int
+    """Including indexes."""
+
+
+def table_sizes(url: str, vacuum: str = "VACUUM") -> dict[str, TableSize]:
+    """Vacuum the database, and return the size of each of the ledger's tables."""
     with psycopg.connect(url, autocommit=True) as conn:
         conn.execute(vacuum.encode())
-        ((size,),) = conn.execute(
-            "SELECT sum(pg_total_relation_size(oid)) FROM pg_class"
+        tables = conn.execute(
+            "SELECT relname, reltuples::bigint, pg_total_relation_size(oid) FROM pg_class"
             " WHERE relnamespace = 'redrive'::regnamespace AND relkind = 'r'"
         )
-    return int(size)
+        return {name: TableSize(rows, size) for name, rows, size in tables}
+
+
+def bytes_per_delivery(before: dict[str, TableSize], after: dict[str, TableSize], count: int) -> float:
+    """Return the growth per delivery of the tables that gained at least one row per 100 deliveries.
+
+    The other tables hold a few rows per worker or per run. Their first pages are a fixed cost.
+    """
+    grown = [name for name in after if after[name].rows - before[name].rows >= count / 100]
+    return sum(after[name].bytes - before[name].bytes for name in grown) / count
 
 
 def wait_for_outcomes(url: str, workers: Workers, limit_s: float) -> None:
@@ -251,5 +266,7 @@ def purge(url: str, days_ahead: int) -> None:
         with application(url) as app:
             app.operations.purge(RetentionRules(delivered=DAY_US), actor="benchmark")
         conn.execute(sql.SQL("ALTER DATABASE {} RESET redrive.now").format(database))
+        # Workers delete old per-minute statistics themselves, but none runs while the clock is ahead.
+        conn.execute("DELETE FROM redrive.tenant_minute")
         if conn.execute("SELECT 1 FROM redrive.delivery LIMIT 1").fetchone():
             raise RunFailed("the purge did not delete every finished delivery")

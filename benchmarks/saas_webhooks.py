@@ -22,8 +22,9 @@ from saas_rig import (
     Workers,
     application,
     arrivals,
-    ledger_bytes,
+    bytes_per_delivery,
     purge,
+    table_sizes,
     tenant_name,
     wait_for_outcomes,
 )
@@ -135,7 +136,7 @@ def cost(rig: Rig) -> Figures:
     singles = rig.scaled(STEADY_S * RATE)
     with rig.database(_destinations(rig, rig.tenants)) as url, application(url, rig.receiver.port) as app:
         rig.receiver.reset()
-        empty_bytes = ledger_bytes(url, "VACUUM FULL")
+        empty = table_sizes(url, "VACUUM FULL")
         with (
             rig.workers(REDRIVE_WORKER, url, BENCH_PORT=str(rig.receiver.port)) as workers,
             Meter(url, workers.pids) as meter,
@@ -153,7 +154,7 @@ def cost(rig: Rig) -> Figures:
             wait_for(1 + rig.tenants)
             wait_for_outcomes(url, workers, rig.limit_s)
             batch_cost = meter.stop().per_item(rig.tenants)
-            disk_bytes = (ledger_bytes(url) - empty_bytes) / rig.tenants
+            disk_bytes = bytes_per_delivery(empty, table_sizes(url), rig.tenants)
             meter.start()
             for n in arrivals(singles):
                 app.publish("order.paid", body(n), event_id=rig.tenants + n, tenant=rig.scattered_tenant(n))
@@ -161,7 +162,7 @@ def cost(rig: Rig) -> Figures:
             single_cost = meter.stop().per_item(singles)
             wait_for_outcomes(url, workers, rig.limit_s)
         purge(url, days_ahead=3)
-        leftover_bytes = (ledger_bytes(url, "VACUUM FULL") - empty_bytes) / (rig.tenants + singles)
+        leftover_bytes = bytes_per_delivery(empty, table_sizes(url, "VACUUM FULL"), rig.tenants + singles)
     return {
         "disk_bytes": disk_bytes,
         "leftover_bytes": leftover_bytes,
