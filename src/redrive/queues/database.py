@@ -7,6 +7,7 @@ does not guarantee that work is available.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Sequence
 from typing import Final
 
@@ -16,6 +17,10 @@ _MIN_POLL_S: Final = 0.002
 _MAX_POLL_S: Final = 0.025
 _MIN_WAIT_S: Final = 0.025
 """Seconds before claiming again when due deliveries could not be claimed. Each claim is a write transaction."""
+_FIRST_POLL_S: Final = 0.25
+"""Maximum seconds between a claim and the next check for due deliveries. The claim itself serves as the first check."""
+_STANDBY_S: Final = 0.1
+"""Seconds for which a worker postpones hints after another worker, which keeps up with the traffic, claimed first."""
 _ISOLATED_POLL_S: Final = 0.25
 _BLOCKED_POLL_S: Final = 1.0
 """Maximum seconds between claims for blocked deliveries, in case an operator lifts the limit early."""
@@ -39,6 +44,8 @@ class DatabaseMechanism:
         """Ledger time of the last claim if it was empty or had to skip deliveries, otherwise None."""
         self._last = ClaimResult([], [])
         self._solo = False
+        self._is_drained = False
+        """Whether the last claim took every due delivery, and no wait has followed it yet."""
         self._last_leased_at = ledger.estimate()
         """Ledger time of the last claim that returned leases."""
         self._jitter_s = 0.0
@@ -63,6 +70,7 @@ class DatabaseMechanism:
         """Claim up to ``wants`` deliveries. Their leases and attempt counts are committed before this returns."""
         self._hint.clear()
         self._solo = solo
+        self._stamp = self._ledger.stamp()
         requested_at = self._ledger.estimate()
         claimed = await self._ledger.claim(worker, routes, wants, lease_us, solo=solo, without=without, granted=granted)
         if claimed.leases:
@@ -71,6 +79,9 @@ class DatabaseMechanism:
             wait_s = (claimed.look_at - self._last_leased_at) / 1e6
             self._jitter_s = self._random() * min(wait_s / 50, _MAX_JITTER_S) if wait_s > _BLOCKED_POLL_S else 0.0
         self._last = claimed
+        self._is_drained = len(claimed.leases) < sum(wants) and not (
+            solo or claimed.more or claimed.closed or claimed.solo
+        )
         self._empty_claim_at = None if claimed.leases and not (claimed.closed or claimed.solo) else requested_at
         return claimed
 
@@ -80,24 +91,32 @@ class DatabaseMechanism:
         Other commits, including this worker's outcomes and heartbeats, trigger a read-only check. An idle worker
         therefore writes only heartbeats and one empty claim per ``timeout_s``. Deliveries that were due but could not
         be claimed (expired but not yet reaped) are ignored for the first 25 ms.
+
+        A worker that another has overtaken stands by for 100 ms, so that one job does not wake every worker. Hints that
+        arrive meanwhile take effect afterwards.
         """
         loop = asyncio.get_running_loop()
         earliest = loop.time() + _MIN_WAIT_S
         deadline = max(earliest, loop.time() + timeout_s)
-        wake_at = min(deadline, await self._next_wake_time(routes, earliest))
+        wake_at, check_at = deadline, loop.time()
+        if self._is_drained:
+            self._is_drained = False
+            due_at = math.inf if self._last.look_at is None else self._at(self._last.look_at)
+            check_at = min(check_at + _FIRST_POLL_S, due_at)
+            if self._last.overtaken:
+                await asyncio.sleep(min(_STANDBY_S, min(deadline, due_at) - loop.time()))
         poll_s = _MIN_POLL_S
         while not self._hint.is_set():
-            remaining_s = wake_at - loop.time()
-            if remaining_s <= 0:
+            stamp = self._ledger.stamp()
+            if stamp != self._stamp or loop.time() >= check_at:
+                self._stamp, check_at = stamp, math.inf
+                wake_at = min(deadline, await self._next_wake_time(routes, earliest))
+            if loop.time() >= wake_at:
                 return
-            timer = loop.call_later(min(poll_s, remaining_s), self._wakeup.set)
+            timer = loop.call_later(min(poll_s, min(wake_at, check_at) - loop.time()), self._wakeup.set)
             await self._wakeup.wait()
             timer.cancel()
             self._wakeup.clear()
-            stamp = self._ledger.stamp()
-            if stamp != self._stamp and not self._hint.is_set():
-                self._stamp = stamp
-                wake_at = min(deadline, await self._next_wake_time(routes, earliest))
             poll_s = min(poll_s * 1.5, _MAX_POLL_S)
 
     async def _next_wake_time(self, routes: Sequence[tuple[str, int]], earliest: float) -> float:
@@ -117,7 +136,7 @@ class DatabaseMechanism:
             return min(wake_times)
         due_at = await self._ledger.next_due(routes)
         if due_at is None:
-            return float("inf")
+            return math.inf
         is_stuck = empty_claim_at is not None and due_at <= empty_claim_at
         return max(self._at(due_at), earliest) if is_stuck else self._at(due_at)
 

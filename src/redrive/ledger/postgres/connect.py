@@ -36,6 +36,8 @@ APPLICATION: Final = "redrive"
 CONNECT_TIMEOUT_S: Final = 5
 DEAD_PEER_MS: Final = 10_000
 """Milliseconds without a TCP acknowledgement after which the connection is considered dead."""
+PREPARE_ON_REQUEST: Final = 1 << 62
+"""A ``prepare_threshold`` that is never reached, so that psycopg prepares a statement only when asked to."""
 _CONNECTION_ERROR_NAMES: Final = frozenset({"OperationalError", "InternalError", "ConnectionError"})
 """Names of the PEP 249 and built-in exceptions that mean a lost connection when they have no SQLSTATE.
 
@@ -207,7 +209,7 @@ def driver() -> Any:
 
 
 def connect(url: PostgresUrl, *, bare: bool = False) -> psycopg.Connection[Any]:
-    """Open a connection in autocommit mode, without client-side prepared statements.
+    """Open a connection in autocommit mode. It allows prepared statements only if it leads directly to the server.
 
     Session settings are sent as startup options, unless ``bare`` is set. If a pooler rejects or ignores them, ``url``
     switches to pooled mode, in which each transaction applies the settings itself.
@@ -253,11 +255,12 @@ def _connect(url: PostgresUrl, *, bare: bool) -> psycopg.Connection[Any]:
         try:
             if url.pooled:
                 conn.isolation_level = psycopg_module.IsolationLevel.READ_COMMITTED
-            if (
-                sets_options
-                and conn.execute(text_of("session_settings", url.schema).dollar).fetchone() != _EXPECTED_SETTINGS
-            ):
-                raise _OptionsNotApplied
+            if sets_options:
+                ((*settings, pid),) = conn.execute(text_of("session_settings", url.schema).dollar)
+                if tuple(settings) != _EXPECTED_SETTINGS:
+                    raise _OptionsNotApplied
+                if pid == conn.pgconn.backend_pid:  # a pooler makes up the PID that it reports when connecting
+                    conn.prepare_threshold = PREPARE_ON_REQUEST
         except BaseException:
             conn.close()
             raise

@@ -18,6 +18,8 @@ from redrive.ledger.lifecycle.failure_batches import Failure, FailureBatchKey
 from redrive.ledger.postgres import close as bulk_close
 from redrive.ledger.postgres.connect import state_of, was_refused
 from redrive.ledger.postgres.connections import DedicatedThread
+from redrive.ledger.postgres.notify import Notifier
+from redrive.ledger.postgres.resume import START, ResumePosition, ResumePositions
 from redrive.ledger.postgres.round_robin import PostgresRotation, read
 from redrive.ledger.postgres.statements import array
 from redrive.ledger.postgres.transact import Transactions
@@ -44,8 +46,11 @@ _STARTED_AT: Final = itemgetter(11)
 class HotPath:
     """The ledger operations that workers call most often. ``domain.ports.WorkLedger`` documents the methods."""
 
-    def __init__(self, transactions: Transactions) -> None:
+    def __init__(self, transactions: Transactions, notifier: Notifier, positions: ResumePositions) -> None:
         self._url = url = transactions.url
+        self._notifier = notifier
+        self._positions = positions
+        self._estimate = transactions.estimate
         self._observe = transactions.observe
         self._statement = transactions.statement
         self._claims = DedicatedThread(url, "claim", transactions.connections)
@@ -62,6 +67,8 @@ class HotPath:
         """The backend PID that ran each worker's last claim."""
         self._turns: dict[int, PostgresRotation] = {}
         self._leftovers = AbandonedClaims()
+        self._backlogged_routes: set[int] = set()
+        """Routes whose last claim could not take every due delivery."""
 
     def expire_connections(self, idle_s: float) -> None:
         """Close the connections that have been unused for ``idle_s`` seconds."""
@@ -88,7 +95,7 @@ class HotPath:
         turns = self._turns.get(worker) or self._turns.setdefault(worker, PostgresRotation())
         order = turns.rota.order(routes, wants)
         route_ids = [identity.route_of(*route) for route in order]
-        query, exclusion_params = ("reserve_without", (json.dumps(without),)) if without else ("reserve", ())
+        exclusions = json.dumps(without) if without else None
         name = workers.name_of(worker)
 
         def claim(conn: psycopg.Connection[Any], is_retry: bool) -> ClaimResult:
@@ -96,6 +103,8 @@ class HotPath:
             since = self._last_started_at.get(name or worker, 0)
             if may_have_committed:
                 self._await_lost_claim(conn, worker)
+                self._positions.clear()  # another server may have taken over
+            position = self._positions.find(route_ids, self._estimate())
             self._unconfirmed_claims.add(worker)
             self._claim_pids[worker] = conn.pgconn.backend_pid
             params = (
@@ -107,8 +116,11 @@ class HotPath:
                 may_have_committed,
                 solo,
                 *turns.params(route_ids, sum(wants)),
+                self._due_from(route_ids, position),
+                exclusions,
+                name,
             )
-            rows = self._statement(conn, "reserve", lambda tx: tx.rows(sql(query), (*params, name, *exclusion_params)))
+            rows = self._statement(conn, "reserve", lambda tx: tx.rows(sql("reserve"), params))
             self._unconfirmed_claims.discard(worker)
             if not rows:
                 raise Unregistered
@@ -126,7 +138,7 @@ class HotPath:
                 return ClaimResult(leases, wait_times, more=True)
             turns.learn(info)
             has_more, next_poll_at = turns.settle(info, len(leases))
-            return ClaimResult(
+            claimed = ClaimResult(
                 leases,
                 wait_times,
                 next_poll_at,
@@ -136,9 +148,41 @@ class HotPath:
                 closed=info["closed"],
                 full=info["full"],
                 lock_wait_us=info["waited"],
+                overtaken=turns.is_overtaken(info, leases) and self._notifier.listening,
             )
+            has_backlog = not info["complete"] and (info["more"] or len(leases) == sum(wants))
+            if has_backlog or claimed.closed:
+                self._backlogged_routes.update(route_ids)
+            else:
+                self._backlogged_routes.difference_update(route_ids)
+            if has_backlog or solo or claimed.solo or claimed.full or (without and claimed.closed):
+                return claimed  # the deliveries that it left behind may become available at any moment
+            return self._move_positions(route_ids, position, info, claimed)
 
         return await self._leftovers.wait(worker, self._claims.start(claim))
+
+    def _due_from(self, routes: Sequence[int], position: ResumePosition | None) -> int | None:
+        """Return the due time from which a claim tries to take everything, or None if that is unlikely to succeed."""
+        if position is not None:
+            return position.at
+        return START if self._backlogged_routes.isdisjoint(routes) else None
+
+    def _move_positions(
+        self, routes: Sequence[int], position: ResumePosition | None, info: dict[str, Any], claimed: ClaimResult
+    ) -> ClaimResult:
+        """Move the resume positions after a claim that took every available delivery.
+
+        Return its result, with the status of any blocked deliveries that lie before ``position``.
+        """
+        if position is None or not info["complete"]:
+            opens_at = claimed.look_at if claimed.closed else None
+            self._positions.scanned(
+                routes, info["now"], info["dead_entries"], blocked=claimed.closed, opens_at=opens_at
+            )
+            return claimed
+        self._positions.advance(routes, info["now"])
+        look_at = min((at for at in (claimed.look_at, position.opens_at) if at is not None), default=None)
+        return claimed._replace(closed=position.is_blocked, look_at=look_at)
 
     async def leftover(self, worker: int) -> list[Lease]:
         return await self._leftovers.take(worker)

@@ -39,6 +39,7 @@ from redrive.ledger.postgres.migrate import check
 from redrive.ledger.postgres.notify import Notifier
 from redrive.ledger.postgres.pipelined import NeedsOneStatement, accept_parts
 from redrive.ledger.postgres.polling import PollState
+from redrive.ledger.postgres.resume import DUE_INTERVAL_S, ResumePositions
 from redrive.ledger.postgres.transact import KEPT, Transactions
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
 from redrive.ledger.statements import sql
@@ -73,8 +74,9 @@ class PostgresLedger:
         """Create the components that own threads and connections, which start on demand."""
         self._threads = DaemonExecutor(KEPT, "redrive-ledger")
         self._notifier = Notifier(self._transactions)
-        self._poller = PollState(self._transactions, self._notifier)
-        self._hot_path = HotPath(self._transactions)
+        due_positions = ResumePositions(DUE_INTERVAL_S)
+        self._poller = PollState(self._transactions, self._notifier, due_positions)
+        self._hot_path = HotPath(self._transactions, self._notifier, due_positions)
         self._order_writer = RequestWriter(self._transactions, self._notifier, self._ledger_identity)
         self._coalescer = Coalescer(self._order_writer, self._notifier.tell_others if self.url.notify else None)
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterable
+from collections.abc import Collection
 from typing import Final, NamedTuple
 
 from redrive.ledger.postgres.notify import Notifier
+from redrive.ledger.postgres.resume import EXPIRY_INTERVAL_S, START, ResumePositions
 from redrive.ledger.postgres.statements import array
 from redrive.ledger.postgres.transact import Transactions
 from redrive.ledger.statements import sql
@@ -17,6 +18,8 @@ LOOK_S: Final = 0.25
 TOLD_LOOK_S: Final = 0.5
 """Seconds between polls while the LISTEN connection is active."""
 _RECENT_US: Final = 600_000
+_ALL_ROUTES: Final = (0,)
+"""The key of the one resume position in the index of expiry times, which covers every route."""
 
 
 class PollResult(NamedTuple):
@@ -25,15 +28,19 @@ class PollResult(NamedTuple):
     now: int
     due_at: int | None
     ends_at: int | None
-    """The earliest time at which a lease expires or a delivery reaches its maximum age."""
+    """The earliest time at which a lease expires or a delivery reaches its maximum age, if within a second."""
+    dead_entries: int
+    """The number of dead index entries passed in search of ``ends_at``."""
 
 
 class PollState:
     """One process's polling state. Safe to use from any thread."""
 
-    def __init__(self, transactions: Transactions, notifier: Notifier) -> None:
+    def __init__(self, transactions: Transactions, notifier: Notifier, due_positions: ResumePositions) -> None:
         self._transactions = transactions
         self._notifier = notifier
+        self._due_positions = due_positions
+        self._expiry_positions = ResumePositions(EXPIRY_INTERVAL_S)
         self._phase = os.urandom(1)[0] / 256
         """A random fraction of the polling interval, so that idle workers do not all poll at once."""
         self._last_poll: PollResult | None = None
@@ -43,9 +50,10 @@ class PollState:
         every_s = TOLD_LOOK_S if self._notifier.listening else LOOK_S
         return self._notifier.heard + int(time.monotonic() / every_s + self._phase)
 
-    def next_due(self, routes: Iterable[int], after: int) -> int | None:
+    def next_due(self, routes: Collection[int], after: int) -> int | None:
         """Return the first time after ``after`` at which a delivery for these handler versions (``routes``) is due."""
-        return self._poll(routes, after).due_at
+        position = self._due_positions.find(routes, self._transactions.estimate())
+        return self._poll(routes, after if position is None else max(after, position.at)).due_at
 
     def overdue(self) -> bool:
         """Return whether any lease or delivery has expired, reusing a recent poll if possible."""
@@ -59,9 +67,15 @@ class PollState:
         """Discard the cached poll after the reaper has run."""
         self._last_poll = None
 
-    def _poll(self, routes: Iterable[int], after: int) -> PollResult:
-        params = (array(routes), after)
+    def _poll(self, routes: Collection[int], after: int) -> PollResult:
+        position = self._expiry_positions.find(_ALL_ROUTES, self._transactions.estimate())
+        params = (array(routes), after, START if position is None else position.at)
         poll = PollResult._make(self._transactions.peek(lambda tx: tx.rows(sql("look"), params), bare=True)[0])
         self._transactions.observe(poll.now)
         self._last_poll = poll
+        if poll.ends_at is None or poll.ends_at > poll.now:
+            if position is None:
+                self._expiry_positions.scanned(_ALL_ROUTES, poll.now, poll.dead_entries)
+            else:
+                self._expiry_positions.advance(_ALL_ROUTES, poll.now)
         return poll

@@ -9,6 +9,7 @@ from collections import OrderedDict
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
+from redrive.domain.delivery import Lease
 from redrive.ledger.lifecycle.round_robin import RoundRobin
 from redrive.ledger.postgres.statements import array
 from redrive.ledger.tx import Params
@@ -42,9 +43,11 @@ class PostgresRotation:
         self._lows_reset_at = float("-inf")
         self._empty_claims = 0
         self._next_poll_at: int | None = None
+        self._newest_seq: int | None = None
+        """The newest delivery that the worker last claimed, or saw another worker claim."""
 
     def params(self, routes: Iterable[int], want: int) -> Params:
-        """Return the worker's round-robin positions as the last nine parameters of the ``reserve`` claim query."""
+        """Return the worker's round-robin positions as nine parameters of the ``reserve`` claim query."""
         now = time.monotonic()
         if now - self._lows_reset_at >= LOOK_AT_ALL_S:
             self._lows.clear()
@@ -90,6 +93,15 @@ class PostgresRotation:
             return True, poll_at
         self._empty_claims, self._next_poll_at = 0, None
         return bool(info["more"] and brought), poll_at
+
+    def is_overtaken(self, info: dict[str, Any], leases: Sequence[Lease]) -> bool:
+        """Return whether the claim was empty because another worker has promptly claimed a new delivery."""
+        if leases:
+            self._newest_seq = max(lease.seq for lease in leases)
+        elif info["rival"] not in (None, self._newest_seq):
+            self._newest_seq = info["rival"]
+            return True
+        return False
 
     def learn(self, info: dict[str, Any]) -> None:
         """Save the round-robin positions that a claim query returned in ``info``, for the next claim to resume from."""

@@ -12,7 +12,7 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
 
 from redrive.errors import ConfigError
-from redrive.ledger.postgres.connect import driver, state_of
+from redrive.ledger.postgres.connect import PREPARE_ON_REQUEST, driver, state_of
 from redrive.ledger.postgres.statements import StatementText, rendered, text_of
 from redrive.ledger.statements import StatementName
 from redrive.ledger.tx import Params, Row, Savepoint
@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 _SAVEPOINT: Final = "redrive_part"
+_PREPARED: Final = frozenset({"accept", "publish", "reserve", "close_successes", "close_failures", "look"})
+"""The statements that run for every delivery. Each only calls a function, so its plan cannot go stale."""
 _NO_STREAMING: Final = {"stream_results": False}
 """Overrides the application's streaming option, since a server-side cursor would run statements incrementally."""
 
@@ -101,8 +103,9 @@ class PsycopgTx(PostgresTx):
 
     def _execute(self, sql: str, params: Params) -> psycopg.Cursor[Any]:
         cursor: psycopg.Cursor[Any] = self._cursor(self.conn, row_factory=self._tuple_row)
+        prepare = True if self.conn.prepare_threshold == PREPARE_ON_REQUEST and sql in _PREPARED else None
         # The binary format halves the cost of numbers and bytes on both client and server.
-        return cursor.execute(self._text(sql).dollar, params or None, binary=True)
+        return cursor.execute(self._text(sql).dollar, params or None, prepare=prepare, binary=True)
 
     def rows(self, sql: str, params: Params = ()) -> list[Row]:
         return self._execute(sql, params).fetchall()

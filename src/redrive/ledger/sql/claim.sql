@@ -4,31 +4,21 @@
 -- Lanes: 0 first attempts, 1 retries, 2 replays. Stages: 0 ready queue, 1 scheduled for later, 2 isolated process.
 
 -- name: reserve (postgres)
--- See reserve_2. Columns are in Lease order, followed by available_at and info. The last row is not a delivery.
--- The condition is evaluated first: unless $19 is the worker's name, nothing is claimed and there are no rows.
+-- See reserve_3. Columns are in Lease order, followed by available_at and info. The last row is not a delivery.
+-- The condition is evaluated first: unless $21 is the worker's name, nothing is claimed and there are no rows.
 SELECT seq, delivery_id, handler, tenant, scope, destination, generation, attempt, max_attempts, deadline_at, fence,
        started_at, leased_until, deferrals, ambiguous, envelope_version, content_type, payload, payload_hash,
        policy_version, event_id, event_type, occurred_at, available_at, info
-FROM {schema}.reserve_2($1::int, $2::text::bigint[], $3::int, $4::int, $5::int, $6::bigint, $7::bigint, $8::boolean,
+FROM {schema}.reserve_3($1::int, $2::text::bigint[], $3::int, $4::int, $5::int, $6::bigint, $7::bigint, $8::boolean,
                         $9::boolean, $10::text::bigint[], $11::text::int[], $12::text::bigint[], $13::text::int[],
-                        $14::text::bigint[], $15::text::bigint[], $16::text::bigint[], $17::text::bigint[], $18::text::bigint[])
-WHERE {schema}.is_registered_1($1::int, $19::text)
+                        $14::text::bigint[], $15::text::bigint[], $16::text::bigint[], $17::text::bigint[],
+                        $18::text::bigint[], $19::bigint, $20::text)
+WHERE {schema}.is_registered_1($1::int, $21::text)
 
 -- name: check_claim (postgres)
 -- A claim for `redrive check`. Real routes are never negative, so it leases nothing.
-SELECT info FROM {schema}.reserve_2(0, ARRAY[-1]::bigint[], 1, 0, 0, 1000000, 0, false, false,
-                                    '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}')
-
--- name: reserve_without (postgres)
--- See reserve_without_1. Takes the parameters of reserve, plus $20 excluded [[handler, destination], ...] (JSON)
-SELECT seq, delivery_id, handler, tenant, scope, destination, generation, attempt, max_attempts, deadline_at, fence,
-       started_at, leased_until, deferrals, ambiguous, envelope_version, content_type, payload, payload_hash,
-       policy_version, event_id, event_type, occurred_at, available_at, info
-FROM {schema}.reserve_without_1($1::int, $2::text::bigint[], $3::int, $4::int, $5::int, $6::bigint, $7::bigint,
-                                $8::boolean, $9::boolean, $10::text::bigint[], $11::text::int[], $12::text::bigint[],
-                                $13::text::int[], $14::text::bigint[], $15::text::bigint[], $16::text::bigint[],
-                                $17::text::bigint[], $18::text::bigint[], $20::text)
-WHERE {schema}.is_registered_1($1::int, $19::text)
+SELECT info FROM {schema}.reserve_3(0, ARRAY[-1]::bigint[], 1, 0, 0, 1000000, 0, false, false,
+                                    '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', NULL, NULL)
 
 -- name: fair_without (sqlite)
 -- The given deliveries whose (handler, destination) pair is excluded from this claim.
@@ -236,8 +226,8 @@ SELECT min(at) FROM (
 )
 
 -- name: look (postgres)
--- See look_1. $1 routes $2 after
-SELECT now_us, due_at, ends_at FROM {schema}.look_1($1::text::bigint[], $2::bigint)
+-- See look_2. $1 routes $2 after $3 ends from
+SELECT now_us, due_at, ends_at, dead_entries FROM {schema}.look_2($1::text::bigint[], $2::bigint, $3::bigint)
 
 -- name: outstanding (postgres)
 -- Whether a route has deliveries that are leased, or waiting and not held. Leases last at most an hour, so the index

@@ -1,6 +1,7 @@
--- Claiming deliveries. reserve_2 selects them in one of three ways, and then leases them:
+-- Claiming deliveries. reserve_3 selects them in one of four ways, and then leases them:
 --
---   select_only_flow_1  the common case: only one flow is ready, and no limit is set
+--   select_all_due_1    steady traffic: every due delivery fits into the claim (claim_all.sql)
+--   select_only_flow_1  a backlog: only one flow is ready, and no limit is set
 --   select_fairly_1     round robin over lanes, tenants and flows (claim_fair.sql)
 --   select_solo_1       deliveries that must run in an isolated process
 --
@@ -9,22 +10,24 @@
 -- migration 32.
 --
 -- Query plans must not depend on statistics, or a table analyzed while empty would be fully scanned a minute later.
--- reserve_2 therefore fixes the planner settings for every function that it calls. Queries force an index by ordering
+-- reserve_3 therefore fixes the planner settings for every function that it calls. Queries force an index by ordering
 -- on a column written as a single-value range, and rule one out by adding 0 to a column.
 
 -- Lease up to fresh + retries + redrives due deliveries and count an attempt for each.
 --
---   since   the latest started_at that this worker has seen
---   lost    the last response may have been lost, so first return any leases started after since
---   solo    claim only deliveries that must run in an isolated process
+--   since     the latest started_at that this worker has seen
+--   lost      the last response may have been lost, so first return any leases started after since
+--   solo      claim only deliveries that must run in an isolated process
+--   due_from  the due time from which select_all_due_1 searches (see resume.py), or null if there is a backlog
+--   without   destinations to skip (see exclude_1), or null
 --
 -- The remaining parameters are the worker's round-robin positions: see select_fairly_1. The last row is not a delivery.
 -- Its info column holds the new positions and the throttling status as JSON.
-CREATE OR REPLACE FUNCTION {schema}.reserve_2(by_worker int, of_routes bigint[], fresh int, retries int, redrives int,
+CREATE OR REPLACE FUNCTION {schema}.reserve_3(by_worker int, of_routes bigint[], fresh int, retries int, redrives int,
                                               lease_us bigint, since bigint, lost boolean, solo boolean,
                                               at_routes bigint[], at_lanes int[], at_shares bigint[], at_left int[],
                                               flow_lines bigint[], flow_shares bigint[], flow_flows bigint[],
-                                              low_flows bigint[], low_ats bigint[])
+                                              low_flows bigint[], low_ats bigint[], due_from bigint, without text)
 RETURNS TABLE (seq bigint, delivery_id bytea, handler text, tenant text, scope text, destination text, generation int,
                attempt int, max_attempts int, deadline_at bigint, fence bigint, started_at bigint, leased_until bigint,
                deferrals int, ambiguous boolean, envelope_version int, content_type text, payload bytea,
@@ -37,7 +40,10 @@ SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan SET
 DECLARE
   c         {schema}.claim;
   now_us    bigint;
-  gated     boolean;
+  all_due   record;
+  complete  boolean := false;              -- select_all_due_1 left nothing to search for
+  dead      bigint;                        -- dead index entries passed
+  rival     bigint;                        -- see claimed_promptly_1
   wake_at   bigint;                        -- when the next scheduled delivery is due
   solo_due  boolean;
   selected  tid[];
@@ -55,29 +61,57 @@ BEGIN
     END IF;
   END IF;
 
-  SELECT EXISTS (SELECT 1 FROM {schema}.gate) OR coalesce(current_setting('redrive.without', true), '') <> '',
-         (SELECT s.available_at FROM {schema}.delivery_state s
-          WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 1 ORDER BY s.available_at, s.seq LIMIT 1),
-         NOT solo AND EXISTS (
-           SELECT 1 FROM unnest(of_routes) r (route)
-           WHERE (SELECT s.available_at FROM {schema}.delivery_state s
-                  WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 2 AND s.route = r.route
-                  ORDER BY s.available_at LIMIT 1) <= now_us)
-  INTO gated, wake_at, solo_due;
-  IF wake_at <= now_us THEN
-    wake_at := {schema}.wake_1(now_us);
+  IF without IS NOT NULL THEN
+    PERFORM {schema}.exclude_1(without);
+  END IF;
+  c := {schema}.new_claim_1(by_worker, lease_us, now_us, fresh + retries + redrives,
+                            without IS NOT NULL OR EXISTS (SELECT 1 FROM {schema}.gate));
+  dead := {schema}.dead_entries_1('{schema}.delivery_state_due') + {schema}.dead_entries_1('{schema}.delivery_state_fair');
+  IF due_from IS NOT NULL AND c.room > 0 AND NOT solo THEN
+    all_due := {schema}.select_all_due_1(c, of_routes, due_from);
+    complete := all_due.is_complete;
   END IF;
 
-  c := {schema}.new_claim_1(by_worker, lease_us, now_us, fresh + retries + redrives, gated);
-  IF solo THEN
-    c := {schema}.select_solo_1(c, of_routes);
-  ELSE
-    c := CASE WHEN gated THEN c ELSE {schema}.select_only_flow_1(c, of_routes) END;
-    IF c.room > 0 AND c.hops > 0 THEN
-      c := {schema}.select_fairly_1(c, of_routes, retries, redrives, at_routes, at_lanes, at_shares, at_left,
-                                    flow_lines, flow_shares, flow_flows, low_flows, low_ats);
-      wake_at := {schema}.next_wake_1();   -- the search puts deliveries that are not due to sleep
+  IF complete THEN
+    c := all_due.c;
+    solo_due := all_due.solo_due;
+    wake_at := ({schema}.next_due_1(of_routes, now_us, 8)).due_at;
+    IF c.selected = '{}' THEN
+      rival := {schema}.claimed_promptly_1(of_routes, all_due.contended);
     END IF;
+  ELSE
+    SELECT (SELECT s.available_at FROM {schema}.delivery_state s
+            WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 1 ORDER BY s.available_at, s.seq LIMIT 1),
+           NOT solo AND EXISTS (
+             SELECT 1 FROM unnest(of_routes) r (route)
+             WHERE (SELECT s.route FROM {schema}.delivery_state s
+                    WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 2
+                    ORDER BY s.route, s.available_at LIMIT 1) IS NOT NULL   -- evaluated once, and usually false
+               AND (SELECT s.available_at FROM {schema}.delivery_state s
+                    WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 2 AND s.route = r.route
+                    ORDER BY s.available_at LIMIT 1) <= now_us)
+    INTO wake_at, solo_due;
+    IF wake_at <= now_us THEN
+      wake_at := {schema}.wake_1(now_us);
+    END IF;
+    IF solo THEN
+      c := {schema}.select_solo_1(c, of_routes);
+    ELSE
+      IF cardinality(of_routes) > 4 THEN
+        of_routes := {schema}.ready_routes_1(of_routes);
+      END IF;
+      c := CASE WHEN c.gated THEN c ELSE {schema}.select_only_flow_1(c, of_routes) END;
+      IF c.room > 0 AND c.hops > 0 THEN
+        c := {schema}.select_fairly_1(c, of_routes, retries, redrives, at_routes, at_lanes, at_shares, at_left,
+                                      flow_lines, flow_shares, flow_flows, low_flows, low_ats);
+        wake_at := {schema}.next_wake_1();   -- the search puts deliveries that are not due to sleep
+      END IF;
+    END IF;
+  END IF;
+  dead := {schema}.dead_entries_1('{schema}.delivery_state_due') + {schema}.dead_entries_1('{schema}.delivery_state_fair')
+          - dead;
+  IF without IS NOT NULL THEN
+    PERFORM {schema}.exclude_1('[]');
   END IF;
 
   now_us := c.now_us;
@@ -91,7 +125,7 @@ BEGIN
     WITH leased AS (
       UPDATE {schema}.delivery_state s
       SET disposition = 1, attempt = s.attempt + 1, fence = s.fence + 1, leased_by = by_worker,
-          leased_until = now_us + lease_us, started_at = now_us
+          leased_until = now_us + lease_us, started_at = now_us, stage = CASE WHEN s.stage = 2 THEN 2 ELSE 0 END
       WHERE s.ctid = ANY (selected) AND s.disposition + 0 = 0 AND s.attempt < s.max_attempts
       RETURNING s.seq, s.priority, s.available_at, s.generation, s.attempt, s.max_attempts, s.deadline_at, s.fence,
                 s.deferrals, s.ambiguous
@@ -118,6 +152,7 @@ BEGIN
     'at', c.tenant_cursors, 'flows', c.flow_cursors, 'low_flows', c.low_flows, 'low_ats', c.low_ats,
     'probes', probes, 'solo', solo_due, 'more', c.cut AND c.room > 0, 'full', full_up,
     'closed', c.closed OR c.exhausted <> '{}', 'waited', c.waited_us, 'now', now_us,
+    'complete', complete, 'dead_entries', dead, 'rival', rival,
     'look_at', least(nullif(c.open_at, 9223372036854775807),   -- a pause without an end
                      refill_at, CASE WHEN c.room > 0 AND NOT solo THEN wake_at END));
   RETURN NEXT;
@@ -141,6 +176,24 @@ BEGIN
     c.closed := c.open_at IS NOT NULL;
     c.room := CASE WHEN c.closed THEN 0 ELSE want END;
   END IF;
+END
+$$;
+
+-- Return those of the routes that have a ready delivery, in the same order. The scan skips from one such route to the
+-- next, so idle handlers cost nothing.
+CREATE OR REPLACE FUNCTION {schema}.ready_routes_1(of_routes bigint[]) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
+DECLARE
+  ready constant bigint[] := ARRAY(
+    WITH RECURSIVE r (route) AS (
+      SELECT -1::bigint
+      UNION ALL
+      SELECT (SELECT s.route FROM {schema}.delivery_state s
+              WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route > r.route
+              ORDER BY s.route, s.lane LIMIT 1)
+      FROM r WHERE r.route IS NOT NULL)
+    SELECT r.route FROM r);
+BEGIN
+  RETURN ARRAY(SELECT r.route FROM unnest(of_routes) r (route) WHERE r.route = ANY (ready));
 END
 $$;
 

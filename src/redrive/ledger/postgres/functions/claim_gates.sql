@@ -1,5 +1,5 @@
 -- Rate limits, concurrency limits, pauses and circuit breakers in a claim. A gate is a limit scope, such as a handler
--- or tenant. These functions rely on the planner settings of their caller, reserve_2.
+-- or tenant. These functions rely on the planner settings of their caller, reserve_3.
 
 -- Return the key of the advisory lock that claims take in shared mode and limit changes take exclusively.
 CREATE OR REPLACE FUNCTION {schema}.gates_key() RETURNS bigint LANGUAGE sql IMMUTABLE PARALLEL SAFE AS $$
@@ -20,7 +20,7 @@ $$;
 --
 --   0  unrestricted
 --   1  limited by the gates listed in limits
---   2  blocked until opens, or excluded by the setting redrive.without (see reserve_without_1)
+--   2  blocked until opens, or excluded by exclude_1
 --   3  empty; skipped, because a delivery arriving during the claim would bypass the limit check
 --
 -- With solo, f_share contains delivery seqs instead of tenants.
@@ -30,7 +30,7 @@ CREATE OR REPLACE FUNCTION {schema}.gates_over_1(of_route bigint, of_lane int, f
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
 DECLARE
-  left_out jsonb[] := ARRAY(SELECT jsonb_array_elements(nullif(current_setting('redrive.without', true), '')::jsonb));
+  left_out jsonb := nullif(current_setting('redrive.without', true), '');
 BEGIN
   SELECT array_agg(coalesce(x.state, 0) ORDER BY c.o), array_agg(coalesce(x.weight, 1) ORDER BY c.o),
          array_agg(x.limits ORDER BY c.o), array_agg(x.opens_at ORDER BY c.o)
@@ -38,7 +38,8 @@ BEGIN
   FROM unnest(f_share, f_flow) WITH ORDINALITY c (share, flow, o)
   LEFT JOIN LATERAL (
     SELECT CASE WHEN count(d.handler) = 0 THEN 3
-                WHEN bool_or(jsonb_build_array(d.handler, d.destination) = ANY (left_out)) THEN 2 ELSE
+                WHEN left_out IS NOT NULL AND bool_or(left_out -> d.handler ? d.destination
+                                                      OR left_out -> (d.handler || '/tenant') ? d.tenant) THEN 2 ELSE
              max(CASE WHEN g.paused_until > now_us OR g.blocked_until > now_us
                         OR (g.breaker > 0 AND g.breaker_until > now_us)
                         OR (g.breaker = 2 AND (SELECT s.leased_until FROM {schema}.delivery_state s
@@ -70,27 +71,13 @@ BEGIN
 END
 $$;
 
--- Call reserve_2, excluding the pairs in the JSON array without: [[handler, destination], ...].
-CREATE OR REPLACE FUNCTION {schema}.reserve_without_1(by_worker int, of_routes bigint[], fresh int, retries int,
-                                                      redrives int, lease_us bigint, since bigint, lost boolean,
-                                                      solo boolean, at_routes bigint[], at_lanes int[],
-                                                      at_shares bigint[], at_left int[], flow_lines bigint[],
-                                                      flow_shares bigint[], flow_flows bigint[], low_flows bigint[],
-                                                      low_ats bigint[], without text)
-RETURNS TABLE (seq bigint, delivery_id bytea, handler text, tenant text, scope text, destination text, generation int,
-               attempt int, max_attempts int, deadline_at bigint, fence bigint, started_at bigint, leased_until bigint,
-               deferrals int, ambiguous boolean, envelope_version int, content_type text, payload bytea,
-               payload_hash bytea, policy_version bigint, event_id bytea, event_type text, occurred_at bigint,
-               available_at bigint, info text)
-LANGUAGE plpgsql AS $$
-#variable_conflict use_column
+-- Exclude the pairs in the JSON array without from gates_over_1, until the end of the transaction or the next call. A
+-- pair is [handler, destination] or [handler/tenant, tenant]. They are stored as object keys, for binary search.
+CREATE OR REPLACE FUNCTION {schema}.exclude_1(without text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-  PERFORM set_config('redrive.without', without, true);
-  RETURN QUERY
-  SELECT * FROM {schema}.reserve_2(by_worker, of_routes, fresh, retries, redrives, lease_us, since, lost, solo,
-                                   at_routes, at_lanes, at_shares, at_left, flow_lines, flow_shares, flow_flows,
-                                   low_flows, low_ats);
-  PERFORM set_config('redrive.without', '', true);
+  PERFORM set_config('redrive.without', coalesce(json_object_agg(x.handler, x.names)::text, ''), true)
+  FROM (SELECT p.pair ->> 0, json_object_agg(p.pair ->> 1, 0) FROM jsonb_array_elements(without::jsonb) p (pair)
+        GROUP BY 1) x (handler, names);
 END
 $$;
 

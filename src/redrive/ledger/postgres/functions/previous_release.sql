@@ -27,6 +27,45 @@ BEGIN
 END
 $$;
 
+CREATE OR REPLACE FUNCTION {schema}.reserve_2(by_worker int, of_routes bigint[], fresh int, retries int, redrives int,
+                                              lease_us bigint, since bigint, lost boolean, solo boolean,
+                                              at_routes bigint[], at_lanes int[], at_shares bigint[], at_left int[],
+                                              flow_lines bigint[], flow_shares bigint[], flow_flows bigint[],
+                                              low_flows bigint[], low_ats bigint[])
+RETURNS TABLE (seq bigint, delivery_id bytea, handler text, tenant text, scope text, destination text, generation int,
+               attempt int, max_attempts int, deadline_at bigint, fence bigint, started_at bigint, leased_until bigint,
+               deferrals int, ambiguous boolean, envelope_version int, content_type text, payload bytea,
+               payload_hash bytea, policy_version bigint, event_id bytea, event_type text, occurred_at bigint,
+               available_at bigint, info text)
+LANGUAGE sql AS $$
+  SELECT * FROM {schema}.reserve_3(by_worker, of_routes, fresh, retries, redrives, lease_us, since, lost, solo,
+                                   at_routes, at_lanes, at_shares, at_left, flow_lines, flow_shares, flow_flows,
+                                   low_flows, low_ats, NULL, NULL)
+$$;
+
+CREATE OR REPLACE FUNCTION {schema}.reserve_without_1(by_worker int, of_routes bigint[], fresh int, retries int,
+                                                      redrives int, lease_us bigint, since bigint, lost boolean,
+                                                      solo boolean, at_routes bigint[], at_lanes int[],
+                                                      at_shares bigint[], at_left int[], flow_lines bigint[],
+                                                      flow_shares bigint[], flow_flows bigint[], low_flows bigint[],
+                                                      low_ats bigint[], without text)
+RETURNS TABLE (seq bigint, delivery_id bytea, handler text, tenant text, scope text, destination text, generation int,
+               attempt int, max_attempts int, deadline_at bigint, fence bigint, started_at bigint, leased_until bigint,
+               deferrals int, ambiguous boolean, envelope_version int, content_type text, payload bytea,
+               payload_hash bytea, policy_version bigint, event_id bytea, event_type text, occurred_at bigint,
+               available_at bigint, info text)
+LANGUAGE sql AS $$
+  SELECT * FROM {schema}.reserve_3(by_worker, of_routes, fresh, retries, redrives, lease_us, since, lost, solo,
+                                   at_routes, at_lanes, at_shares, at_left, flow_lines, flow_shares, flow_flows,
+                                   low_flows, low_ats, NULL, without)
+$$;
+
+CREATE OR REPLACE FUNCTION {schema}.look_1(of_routes bigint[], after bigint,
+                                           OUT now_us bigint, OUT due_at bigint, OUT ends_at bigint)
+LANGUAGE sql AS $$
+  SELECT l.now_us, l.due_at, l.ends_at FROM {schema}.look_2(of_routes, after, 0) l
+$$;
+
 -- Claim without a saved cursor. Deliveries that need an isolated process are returned last, one at a time, and only if
 -- no live worker that supports isolation has their handler.
 CREATE OR REPLACE FUNCTION {schema}.reserve_1(by_worker int, of_routes bigint[], lows bigint[], want int,
