@@ -15,6 +15,7 @@ from tests.contract.reads_support import LedgerHarness
 from tests.services.pgbouncer import PgBouncer
 from tests.services.postgres import PostgresServer
 
+from redrive.domain import identity
 from redrive.domain.gates import GateKind
 from redrive.domain.ports import ClaimResult, LaneDemand
 from redrive.domain.units import SECOND
@@ -133,6 +134,23 @@ def test_idle_handlers_add_few_page_reads_to_a_fair_claim(traffic: Traffic) -> N
     assert reads[2] <= reads[1] + 15
 
 
+@pytest.mark.promise("enqueue-not-hidden")
+def test_single_arrivals_are_claimed_past_a_locked_one(traffic: Traffic, database: str) -> None:
+    locked, free = traffic.enqueue(), traffic.enqueue(tenant="other")
+    with psycopg.connect(database) as holder:
+        holder.execute("SELECT 1 FROM redrive.delivery_state WHERE seq = %s FOR UPDATE", [locked])
+        assert traffic.finish(traffic.claim()) == [free]
+    assert traffic.finish(traffic.claim()) == [locked]
+
+
+@pytest.mark.parametrize("excluded", [("job", "slow"), ("job/tenant", "noisy")], ids=["destination", "tenant"])
+def test_single_arrivals_respect_exclusions(traffic: Traffic, excluded: tuple[str, str]) -> None:
+    skipped, other = traffic.enqueue(tenant="noisy", destination="slow"), traffic.enqueue()
+    claim = traffic.harness.ledger.claim(traffic.harness.worker, [JOB], LaneDemand(10), LEASE, without=[excluded])
+    assert traffic.finish(asyncio.run(claim)) == [other]
+    assert traffic.finish(traffic.claim()) == [skipped]
+
+
 def test_backlog_of_another_handler_hides_nothing(traffic: Traffic) -> None:
     traffic.enqueue(100, handler="other")
     traffic.harness.pass_time(SECOND)
@@ -167,46 +185,63 @@ def test_late_commit_is_claimed_at_once_without_an_old_snapshot(traffic: Traffic
 
 
 @pytest.mark.usefixtures("old_snapshot")
-class TestUnderAnOldSnapshot:
-    def test_commit_within_a_second_is_claimed_at_once(self, traffic: Traffic) -> None:
-        traffic.run_history()
-        traffic.commit_late(1)
-        assert len(traffic.claim().leases) == 1
+def test_commit_within_a_second_is_claimed_at_once_under_an_old_snapshot(traffic: Traffic) -> None:
+    traffic.run_history()
+    traffic.commit_late(1)
+    assert len(traffic.claim().leases) == 1
 
-    def test_late_commit_waits_no_longer_than_the_interval(self, traffic: Traffic) -> None:
-        traffic.run_history()
-        traffic.commit_late(60)
-        assert not traffic.claim().leases
-        traffic.monotonic_s += resume.DUE_INTERVAL_S
-        assert asyncio.run(traffic.harness.ledger.next_due([JOB])) is not None
-        assert len(traffic.claim().leases) == 1
 
-    def test_reconnecting_discards_the_resume_position(
-        self, traffic: Traffic, old_snapshot: psycopg.Connection[Any]
-    ) -> None:
-        traffic.run_history()
-        traffic.commit_late(60)
-        old_snapshot.execute(
-            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
-            " WHERE datname = current_database() AND pid <> pg_backend_pid() AND backend_type = 'client backend'"
-        )
-        assert len(traffic.claim().leases) == 1
+@pytest.mark.promise("enqueue-not-hidden")
+@pytest.mark.usefixtures("old_snapshot")
+def test_late_commit_waits_no_longer_than_the_interval_under_an_old_snapshot(traffic: Traffic) -> None:
+    traffic.run_history()
+    traffic.commit_late(60)
+    assert not traffic.claim().leases
+    traffic.monotonic_s += resume.DUE_INTERVAL_S
+    assert asyncio.run(traffic.harness.ledger.next_due([JOB])) is not None
+    assert len(traffic.claim().leases) == 1
 
-    def test_retry_is_claimed_when_due(self, traffic: Traffic) -> None:
-        traffic.run_history()
-        seq = traffic.enqueue(policy=PATIENT)
-        traffic.harness.end(traffic.claim().leases[0], RETRYABLE)
-        traffic.harness.now = traffic.claim().look_at or 0
-        assert traffic.finish(traffic.claim()) == [seq]
 
-    def test_expired_lease_is_noticed(self, traffic: Traffic) -> None:
-        traffic.run_history()
-        traffic.enqueue()
-        traffic.claim()
-        assert not asyncio.run(traffic.harness.ledger.overdue())
-        for pause_us in (2 * LEASE, LEASE):
-            traffic.harness.pass_time(pause_us)
-            assert asyncio.run(traffic.harness.ledger.overdue())
+def test_reconnecting_discards_the_resume_position_under_an_old_snapshot(
+    traffic: Traffic, old_snapshot: psycopg.Connection[Any]
+) -> None:
+    traffic.run_history()
+    traffic.commit_late(60)
+    old_snapshot.execute(
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
+        " WHERE datname = current_database() AND pid <> pg_backend_pid() AND backend_type = 'client backend'"
+    )
+    assert len(traffic.claim().leases) == 1
+
+
+@pytest.mark.usefixtures("old_snapshot")
+def test_retry_is_claimed_when_due_under_an_old_snapshot(traffic: Traffic) -> None:
+    traffic.run_history()
+    seq = traffic.enqueue(policy=PATIENT)
+    traffic.harness.end(traffic.claim().leases[0], RETRYABLE)
+    traffic.harness.now = traffic.claim().look_at or 0
+    assert traffic.finish(traffic.claim()) == [seq]
+
+
+@pytest.mark.usefixtures("old_snapshot")
+def test_expired_lease_is_noticed_under_an_old_snapshot(traffic: Traffic) -> None:
+    traffic.run_history()
+    traffic.enqueue()
+    traffic.claim()
+    assert not asyncio.run(traffic.harness.ledger.overdue())
+    for pause_us in (2 * LEASE, LEASE):
+        traffic.harness.pass_time(pause_us)
+        assert asyncio.run(traffic.harness.ledger.overdue())
+
+
+def test_previous_release_can_still_poll_and_exclude_destinations(traffic: Traffic) -> None:
+    traffic.enqueue(destination="slow")
+    seq = traffic.enqueue(destination="fast")
+    routes = f"ARRAY[{identity.route_of(*JOB)}]"
+    arguments = f"{traffic.harness.worker}, {routes}, 5, 0, 0, {LEASE}, 0, false, false" + ", '{}'" * 9
+    claim = traffic.harness.text(f"SELECT seq FROM @reserve_without_1({arguments}, ?) WHERE seq IS NOT NULL")
+    assert traffic.harness.ask(f"SELECT due_at FROM @look_1({routes}, -1)") == [(traffic.harness.now,)]
+    assert traffic.harness.ledger.transact_sync(lambda tx, now: tx.rows(claim, ('[["job", "slow"]]',))) == [(seq,)]
 
 
 def listen(traffic: Traffic) -> None:

@@ -21,12 +21,13 @@ SELECT info FROM {schema}.reserve_3(0, ARRAY[-1]::bigint[], 1, 0, 0, 1000000, 0,
                                     '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', NULL, NULL)
 
 -- name: fair_without (sqlite)
--- The given deliveries whose (handler, destination) pair is excluded from this claim.
+-- The given deliveries whose (handler, destination) or (handler/tenant, tenant) pair is excluded from this claim.
 -- ?1 seqs (JSON array) ?2 [[handler, destination], ...] (JSON)
 SELECT json_group_array(d.seq)
 FROM json_each(?1) c CROSS JOIN delivery d ON d.seq = c.value
-WHERE EXISTS (SELECT 1 FROM json_each(?2) w
-              WHERE json_extract(w.value, '$[0]') = d.handler AND json_extract(w.value, '$[1]') = d.destination)
+WHERE (d.handler, d.destination) IN (SELECT json_extract(value, '$[0]'), json_extract(value, '$[1]') FROM json_each(?2))
+   OR (d.handler || '/tenant', d.tenant)
+      IN (SELECT json_extract(value, '$[0]'), json_extract(value, '$[1]') FROM json_each(?2))
 
 -- name: extend_leases (postgres)
 -- See extend_3. Unless $6 is the worker's name, nothing changes and there is no row.
