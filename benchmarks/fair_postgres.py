@@ -20,7 +20,7 @@ from psycopg.conninfo import conninfo_to_dict
 FIFO = Path(__file__).resolve().parent / "fifo_postgres.sql"
 RUN = "bench_fair"
 SIGNATURE = "pg_get_function_arguments(p.oid), pg_get_function_result(p.oid)"
-CLAIM = f"SELECT {SIGNATURE} FROM pg_proc p WHERE p.proname = 'reserve_2' AND p.pronamespace = 'redrive'::regnamespace"
+CLAIM = f"SELECT {SIGNATURE} FROM pg_proc p WHERE p.proname = 'reserve_3' AND p.pronamespace = 'redrive'::regnamespace"
 ORDER = """
     SELECT d.tenant FROM redrive.attempt a JOIN redrive.delivery d ON d.seq = a.seq
     ORDER BY a.started_at, a.worker, a.seq
@@ -28,7 +28,7 @@ ORDER = """
 CLAIMS = "SELECT count(*) FROM (SELECT DISTINCT started_at, worker FROM redrive.attempt) a"
 CLAIM_CALLS = """
     SELECT sum(s.calls) FROM pg_stat_statements s JOIN pg_database d ON d.oid = s.dbid
-    WHERE d.datname = current_database() AND s.query LIKE '%reserve_2(%'
+    WHERE d.datname = current_database() AND s.query LIKE '%reserve_3(%'
 """
 
 

@@ -2,7 +2,7 @@
 -- databases alone. Routes in the order given, then priority, then age; low_* says from which available_at on to look in
 -- a route: where a backlog began there are only dead index entries. Before it runs, :arguments and :result are replaced
 -- by those of the function that is there.
-CREATE OR REPLACE FUNCTION redrive.reserve_2(:arguments) RETURNS :result
+CREATE OR REPLACE FUNCTION redrive.reserve_3(:arguments) RETURNS :result
 LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_bitmapscan = off
 SET enable_sort = off SET jit = off SET lock_timeout = '5s' AS $$
@@ -67,7 +67,7 @@ BEGIN  -- first in, first out
     seq := NULL;
     info := jsonb_build_object('at', '[]'::jsonb, 'flows', '[]'::jsonb, 'low_flows', last, 'low_ats', last_at, 'probes', '[]'::jsonb,
                                'solo', false, 'more', false, 'full', false, 'closed', false, 'waited', 0,
-                               'now', now_us, 'look_at', NULL);
+                               'now', now_us, 'look_at', NULL, 'complete', false, 'dead_entries', 0, 'rival', NULL);
     RETURN NEXT;
     RETURN;
   END IF;

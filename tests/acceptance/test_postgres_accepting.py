@@ -167,7 +167,7 @@ def test_open_transaction_does_not_block_other_work_of_the_same_tenant(url: str)
         drain(app)
         assert query(url, "SELECT disposition, count(*) FROM redrive.delivery_state GROUP BY 1") == [(2, 1000)]
         # As many claims as the slots ask for, and a few that find nothing: none was spent on what is not committed.
-        assert proxy.executions("reserve_2") <= 3 * 1000 / slots.slots
+        assert proxy.executions("reserve_3") <= 3 * 1000 / slots.slots
         holder.rollback()
         assert count(url, "redrive.delivery") == 1000
         assert query(url, "SELECT sum(duplicates) FROM redrive.repeat_count") == [(None,)]

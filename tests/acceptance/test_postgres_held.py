@@ -145,7 +145,7 @@ def test_an_adopted_lease_lasts_as_long_as_the_worker_believes(database: str) ->
 
             async def main() -> None:
                 worker = await app.ledger.register_worker("wrk_test", JOB)
-                cut = proxy.cut_after("reserve_2")
+                cut = proxy.cut_after("reserve_3")
                 before = await app.ledger.now()
                 (lease,) = (await app.ledger.claim(worker, JOB, LaneDemand(5), LEASE_US)).leases
                 cut.wait()

@@ -145,6 +145,7 @@ def test_each_of_many_tenants_gets_one_lease_at_any_claim_size(
 @pytest.mark.promise("contract-on-postgresql")
 def test_undue_or_expired_queue_heads_do_not_block_due_work(queue: QueueHarness) -> None:
     """One of each: what stands first in a flow is not due, or too old, and what comes after it is."""
+    queue.add(100, handler="elsewhere")  # without a backlog, PostgreSQL needs no round robin
     early = queue.add_each({"tenant": f"t{n}", "priority": 0, "delay_us": MINUTE} for n in range(4))
     queue.change_state(early, stage=0)
     expired = queue.add_each({"tenant": f"t{n}", "priority": 0, "policy": Policy(max_age="1us")} for n in range(4, 8))

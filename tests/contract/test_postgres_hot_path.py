@@ -34,7 +34,7 @@ from redrive.ledger.postgres.listen import Listener
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.tx import Tx
 
-FUNCTIONS = ("accept_2", "publish_2", "reserve_2", "close_2", "extend_3", "look_1")
+FUNCTIONS = ("accept_2", "publish_2", "reserve_3", "close_2", "extend_3", "look_2")
 
 
 @pytest.mark.promise("enqueue-not-hidden")

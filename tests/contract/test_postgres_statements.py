@@ -515,6 +515,11 @@ def test_plans_inside_the_functions_hold_whatever_the_statistics(shape: tuple[st
             "SELECT * FROM redrive.reserve_2(1, '{7}', 3, 0, 0, 30000000, 0, true, false, '{}', '{}', '{}', '{}',"
             " '{}', '{}', '{}', '{}', '{}')"
         )
+        for due_from in (START + HOUR, 0):
+            conn.execute(
+                "SELECT * FROM redrive.reserve_3(1, '{5,6,7,8,9}', 50, 0, 0, 30000000, 0, false, false"
+                f"{NO_POSITIONS}, {due_from}, NULL)"
+            )
     plan_node_lists = [list(nodes(plan["Plan"])) for plan in plans]
     big_table_plans = [plan for plan in plan_node_lists if any(node.get("Relation Name") in BIG for node in plan)]
     assert big_table_plans, "nothing was looked at"
@@ -528,7 +533,9 @@ def test_plans_inside_the_functions_hold_whatever_the_statistics(shape: tuple[st
         assert not [node for node in plan if "Sort" in node["Node Type"]], "a claim sorts"
 
 
-ONE_FLOW = "SELECT count(seq) FROM redrive.reserve_2(1, '{6}', 5, 0, 0, 30000000, 0, false, false" + ", '{}'" * 9 + ")"
+NO_POSITIONS = ", '{}'" * 9
+ONE_FLOW_ARGUMENTS = f"1, '{{6}}', 5, 0, 0, 30000000, 0, false, false{NO_POSITIONS}, NULL, NULL"
+ONE_FLOW = f"SELECT count(seq) FROM redrive.reserve_3({ONE_FLOW_ARGUMENTS})"
 
 
 def add_to_one_flow(conn: psycopg.Connection[Any], first: int, last: int) -> None:
@@ -592,11 +599,11 @@ def test_idle_poll_reads_only_the_first_entries_of_two_indexes(
     state, conn = shape
     with capture_plans(conn) as plans:
         for _ in range(7):  # the last with plans for any values
-            conn.execute("SELECT * FROM redrive.look_1('{7,8}', -1)")
+            conn.execute("SELECT * FROM redrive.look_2('{7,8}', -1, 0)")
     index_plans = [plan for plan in (list(nodes(plan["Plan"])) for plan in plans) if indexes_used(plan)]
     assert len(index_plans) == 14
     for plan in index_plans:
         assert_no_scan(plan, state)
-        assert indexes_used(plan) in ({READY}, {ENDS})
+        assert indexes_used(plan) in ({"delivery_state_due"}, {ENDS})
         assert "Limit" in {node["Node Type"] for node in plan}
         assert not [node for node in plan if "Sort" in node["Node Type"]], "a look sorts"

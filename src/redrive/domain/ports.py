@@ -137,6 +137,8 @@ class ClaimResult(NamedTuple):
     """Whether a concurrency limit was reached. More may be claimable as soon as an attempt finishes."""
     lock_wait_us: int = 0
     """Time spent waiting for limit rows locked by other claims."""
+    overtaken: bool = False
+    """Whether the claim was empty because another worker, which keeps up with the traffic, claimed first."""
 
 
 class LaneDemand(NamedTuple):

@@ -211,7 +211,7 @@ def test_another_worker_takes_over_when_a_partition_outlasts_the_lease(
 def test_lost_replies_cause_no_expired_leases_or_duplicates(server: PostgresServer, make_rig: MakeRig) -> None:
     """With leases that nothing outlasts: what was reserved is found again, not left to expire."""
     rig = make_load_rig(make_rig, lease=60.0)
-    statements = ("reserve_2", "close_2", "accept_2", "publish_2", "COMMIT")
+    statements = ("reserve_3", "close_2", "accept_2", "publish_2", "COMMIT")
     with Proxy.start(server.url()) as proxy:
         proxy_url = proxy.url_of(rig.server)
         workers = start_workers(rig, ledger=proxy_url)

@@ -140,7 +140,7 @@ def test_checker_reports_violations_on_a_postgres_ledger(cut: CutRig) -> None:
 def test_claim_is_applied_once_when_the_connection_drops(cut: CutRig, when: When) -> None:
     """What was reserved without the worker's knowing is handed to it by re-reading: charged once, under one fence."""
     worker = cut.register()
-    fault = cut.at(when, "reserve_2")
+    fault = cut.at(when, "reserve_3")
     leases = cut.reserve(worker)
     assert fault.done
     assert [(lease.attempt, lease.fence) for lease in leases] == [(1, 1)] * JOBS
@@ -153,7 +153,7 @@ def test_claim_is_applied_once_when_the_connection_drops(cut: CutRig, when: When
 @pytest.mark.full
 def test_claim_recovers_its_leases_when_the_retry_also_drops(cut: CutRig) -> None:
     worker = cut.register()
-    fault = cut.at("after", "reserve_2", times=2)
+    fault = cut.at("after", "reserve_3", times=2)
     with pytest.raises(LedgerUnavailable):
         cut.reserve(worker)
     assert fault.done
@@ -166,7 +166,7 @@ def test_claim_recovers_its_leases_when_the_retry_also_drops(cut: CutRig) -> Non
 @pytest.mark.full
 def test_leases_from_a_lost_claim_reply_are_not_given_to_another_worker(cut: CutRig) -> None:
     first, second = cut.register(), cut.register("wrk_other")
-    cut.at("after", "reserve_2", times=2)
+    cut.at("after", "reserve_3", times=2)
     with pytest.raises(LedgerUnavailable):
         cut.reserve(first)
     assert cut.reserve(second) == []

@@ -23,7 +23,7 @@ SELECT environment, {schema}.clock_us(), created_at FROM {schema}.ledger
 -- Make commits durable even if synchronous_commit defaults to off. Any other value is kept. The remaining settings are
 -- startup options, and two are returned to detect a pooler that dropped them. In that case the change is
 -- transaction-local, because other clients share the session.
-SELECT current_setting('lock_timeout'), current_setting('idle_in_transaction_session_timeout')
+SELECT current_setting('lock_timeout'), current_setting('idle_in_transaction_session_timeout'), pg_backend_pid()
 FROM (SELECT set_config('synchronous_commit', CASE current_setting('synchronous_commit') WHEN 'off' THEN 'on'
                         ELSE current_setting('synchronous_commit') END,
                         current_setting('lock_timeout') <> '10s')) AS durable
