@@ -31,7 +31,7 @@ from redrive.process.threads import LoopThreads, to_daemon_thread
 from redrive.producer.job_spec import scheduled
 from redrive.queues.database import DatabaseMechanism
 from redrive.queues.url import DATABASE
-from redrive.runtime import isolation
+from redrive.runtime import isolation, open_files
 from redrive.runtime.backlog import BurstResult as BurstResult  # re-exported for compatibility with 0.3.0
 from redrive.runtime.backlog import kept_back, rest
 from redrive.runtime.consuming import Consumers
@@ -54,6 +54,7 @@ from redrive.worker.loop_watchdog import UNBOUNDED_S
 from redrive.worker.maintenance import Maintenance, MaintenanceTask, in_thread
 from redrive.worker.middleware import with_middleware
 from redrive.worker.registration import unless
+from redrive.worker.siblings import Siblings
 
 if TYPE_CHECKING:
     from redrive.domain.ports import Handler
@@ -146,6 +147,7 @@ def run(
         isolation.check_no_child()
     # The worker owns this process, so it may change interpreter settings (docs/decisions/0012).
     sys.setswitchinterval(0.0005)
+    open_files.raise_limit(app.worker_settings)
     with collected_less_often(), original_signals():
         try:
             return run_loop(main())
@@ -167,8 +169,9 @@ def enable_logs() -> None:
 
 
 @contextlib.asynccontextmanager
-async def _open_sender() -> AsyncIterator[Sender]:
-    sender = Sender()
+async def _open_sender(webhook_slots: int) -> AsyncIterator[Sender]:
+    # The slots already limit each destination. A limit per host would make leased webhooks wait for other tenants'.
+    sender = Sender(max_connections=webhook_slots, max_per_endpoint=webhook_slots) if webhook_slots else Sender()
     try:
         yield sender
     finally:
@@ -232,6 +235,7 @@ async def _work(
     if prepare is not None:
         await prepare()
     settings = app.worker_settings if solo is None else replace(app.worker_settings, slots=1, threads=None)
+    webhook_slots = open_files.webhook_slots(settings) if solo is None else 0
     catalog = DestinationCache(ledger, app.address_policy)
     tickets = TicketWorker(app, temporary=burst or until_idle) if solo is None and app.mechanism != DATABASE else None
     mechanism: Mechanism = DatabaseMechanism(ledger, app.random) if tickets is None else tickets.mechanism
@@ -254,7 +258,7 @@ async def _work(
         probe_us=breaker_rules.probe_us,
     )
     async with (
-        _open_sender() as sender,
+        _open_sender(webhook_slots) as sender,
         open_outboxes(app.queues.values(), ledger) as outboxes,
         isolated_handlers(app, wrapped_jobs, solo_command) as isolated,
     ):
@@ -286,6 +290,9 @@ async def _work(
             held_s=max((job.timeout_s or UNBOUNDED_S for job in app.job_handlers.values()), default=0.0),
             more=consumers.more,
             prepare=prepare,
+            webhook_slots=webhook_slots,
+            siblings=Siblings.inherited(),
+            uses_tickets=tickets is not None and not tickets.temporary,
             account=lambda lease: (
                 catalog.account(lease.destination) if has_registered_destinations(lease.handler) else lease.destination
             ),

@@ -19,6 +19,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from redrive.worker.siblings import LoadTable
+
 FIRST_PAUSE_S: Final = 0.5
 LAST_PAUSE_S: Final = 30.0
 STARTS: Final = 6
@@ -83,6 +85,7 @@ class Supervisor:
         self._first_signal = ""
         self._kill_at: float | None = None
         self._startup_refused = False
+        self._loads: LoadTable | None = None
 
     def run(self) -> int:
         """Supervise the children and return their highest exit status. Call this in the main thread.
@@ -91,6 +94,8 @@ class Supervisor:
         or SIGINT drains all children. The second kills them and returns 130.
         """
         read_fd, write_fd = os.pipe()
+        with contextlib.suppress(OSError):  # without a temporary directory, jobs are not spread
+            self._loads = LoadTable(len(self._children))
         try:
             with self._signal_selector() as selector:
                 while True:
@@ -105,6 +110,8 @@ class Supervisor:
             # Closing the pipe stops the children even if the supervisor raised.
             os.close(write_fd)
             os.close(read_fd)
+            if self._loads is not None:
+                self._loads.close()
         if self._signal_count > 1:
             return INTERRUPTED
         return max((child.status for child in self._children), default=0)
@@ -191,7 +198,8 @@ class Supervisor:
                 # Use a new session, so that Ctrl-C reaches only the supervisor and is forwarded once.
                 child.process = subprocess.Popen(  # noqa: S603 - the command is our own
                     list(self._command(parent_fd)),
-                    pass_fds=(parent_fd,),
+                    pass_fds=(parent_fd,) if self._loads is None else (parent_fd, self._loads.fd),
+                    env=None if self._loads is None else self._loads.environment(child.number - 1),
                     start_new_session=True,
                 )
             except OSError as exc:  # out of processes, or a deploy is replacing the executable

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import AttemptCompletion, Lease
-from redrive.domain.handlers import CLEANUP, cleanup_slots, runs_user_code
+from redrive.domain.handlers import CLEANUP, WEBHOOK
 from redrive.domain.ports import (
     ClaimResult,
     Handler,
@@ -25,6 +25,7 @@ from redrive.errors import LedgerVersion, RedriveError
 from redrive.process.threads import to_daemon_thread
 from redrive.worker.blocks import Account
 from redrive.worker.burst import SOON_S, Burst
+from redrive.worker.claim_planner import PAUSE_S, SMALL_CLAIM, ClaimPlan, ClaimPlanner
 from redrive.worker.closer import OutcomeWriter
 from redrive.worker.exclusive import ExclusiveAttempts
 from redrive.worker.failures import FailureStreak
@@ -35,12 +36,12 @@ from redrive.worker.maintenance import Maintenance
 from redrive.worker.reaper import reap
 from redrive.worker.registration import Registration, SyncExtend, unless
 from redrive.worker.settings import WorkerSettings
+from redrive.worker.siblings import PUBLISH_S, Siblings
 from redrive.worker.slots import Slots
+from redrive.worker.webhook_slots import WebhookSlots
 
 _STUCK_S: Final = 0.25
 """Seconds without a free slot after which spare slots are offered to other destinations."""
-_SMALL_CLAIM: Final = 100
-"""Size below which a claim is not split, because its fixed cost outweighs the overlap."""
 _GATHER_S: Final = 0.002
 """Seconds that short attempts get to finish before the next claim, so that a backlog is claimed in full batches."""
 LAST_S: Final = 1.0
@@ -53,10 +54,7 @@ class _PendingClaim(NamedTuple):
     """A claim in flight."""
 
     claim: asyncio.Task[ClaimResult]
-    wanted: int
-    """The maximum number of leases requested."""
-    spare: bool
-    """Whether the claim is for spare slots. If so, a short result does not mean that the queue is empty."""
+    plan: ClaimPlan
 
 
 class Worker:
@@ -74,6 +72,9 @@ class Worker:
             extended.
         dormant: Returns whether the worker is only waiting on a broker, and so needs fewer heartbeats.
         prepare: Called before the worker registers again. See :class:`Registration`.
+        webhook_slots: The number of slots that only webhooks use. With 0, webhooks share the regular slots.
+        siblings: The other processes of this worker's supervisor, over which long jobs are spread.
+        uses_tickets: Whether waiting on the mechanism takes a ticket that another worker could have used.
     """
 
     def __init__(
@@ -95,6 +96,9 @@ class Worker:
         more: Callable[[], Awaitable[bool]] | None = None,
         dormant: Callable[[], bool] = lambda: False,
         prepare: Callable[[], Awaitable[None]] | None = None,
+        webhook_slots: int = 0,
+        siblings: Siblings | None = None,
+        uses_tickets: bool = False,
     ) -> None:
         self._ledger = ledger
         self._mechanism = mechanism
@@ -106,6 +110,8 @@ class Worker:
         self._solo_turns = ExclusiveAttempts(on_solo, settings.lease_s)
         self._max_handler_s = held_s
         self._dormant = dormant
+        self._siblings = siblings
+        self._uses_tickets = uses_tickets
         self._has_more_work = more
         """A final check for more work before an idle worker exits."""
         self._blocked_claim: ClaimResult | None = None
@@ -113,11 +119,6 @@ class Worker:
         self._routes = tuple(
             (handler.name, version) for handler in handlers.values() for version in sorted(handler.envelope_versions)
         )
-        has_explicit_spare = settings.spare_slots is not None
-        self._spare_routes = tuple(
-            route for route in self._routes if has_explicit_spare or not runs_user_code(route[0])
-        )
-        """Routes that may exceed ``slots``. By default jobs may not, as each may need a pooled connection."""
         self._slots = Slots(
             settings.slots,
             ledger,
@@ -128,8 +129,10 @@ class Worker:
             renew=self._renew,
             random=random,
             account=account,
-            spare=0 if solo else settings.spare,
+            spare=0 if solo or webhook_slots else settings.spare,
+            webhooks=WebhookSlots(webhook_slots, settings.slots) if webhook_slots else None,
         )
+        self._planner = ClaimPlanner(self._slots, self._routes, settings, siblings)
         self.tally = self._slots.tally
         self._stopping = asyncio.Event()
         self._lease_us = int(settings.lease_s * 1e6)
@@ -145,7 +148,6 @@ class Worker:
         self._fatal_error: BaseException | None = None
         self._claim_task: asyncio.Task[None] | None = None
         self._pending_claim: _PendingClaim | None = None
-        self._limits_cleanup = CLEANUP in handlers and len(handlers) > 1
         self._lanes = Lanes(settings.retry_share)
         self.burst = Burst(ledger, self._routes, None)
         self.retired = False
@@ -200,12 +202,14 @@ class Worker:
         closer_task = self._record_outcomes()
         maintenance_task = asyncio.create_task(maintenance.run())
         self._claim_task = asyncio.create_task(self._claim(until_idle))
+        load_task = asyncio.create_task(self._share_load())
         drain_deadline = 0.0
         try:
             try:
                 await asyncio.wait({self._claim_task})
             finally:
                 self.stop()
+                load_task.cancel()
                 drain_deadline = loop.time() + self._settings.drain_s
                 # If all tasks in the loop were cancelled, restart the closer for the drain.
                 if closer_task.cancelled() or closer_task.cancelling():
@@ -251,20 +255,19 @@ class Worker:
                 self._pending_claim = None
                 leases = claimed.leases
                 self._process_claim_result(claimed)
-                is_more_due = len(leases) == request.wanted or claimed.more
+                is_more_due = self._planner.received(claimed)
                 if is_more_due:
                     self._prefetch_claim(len(leases))
+                earlier_webhooks = self._slots.in_webhook_slots
                 self._start_leases(leases)
-                if is_more_due and self._pending_claim is None and not request.spare:
-                    await self._slots.wait_until_empty(_GATHER_S)
-                elif not (is_more_due or request.spare):
+                if is_more_due and self._pending_claim is None:
+                    await self._slots.wait_until_at_most(earlier_webhooks, _GATHER_S)
+                elif not (is_more_due or request.plan.partial):
                     if not leases and await self._should_exit(claimed, until_idle):
                         return
                     if leases:
                         await asyncio.sleep(0)  # start the handlers before the query for the next due time
-                    await self._mechanism.wait(
-                        self._claimable_routes(), SOON_S if until_idle else self._poll_timeout_s()
-                    )
+                    await self._wait_for_work(request.plan, SOON_S if until_idle else self._poll_timeout_s())
             except Exception as exc:
                 if self._pending_claim is request:
                     self._pending_claim = None
@@ -278,27 +281,45 @@ class Worker:
 
         If the worker cannot claim yet, wait briefly and return None.
         """
-        if count := self._free_capacity():
-            return self._send_claim(count, self._claimable_routes())
-        if not await self._is_stuck():
-            return None
-        count, excluded = self._slots.for_others()
-        routes = self._routes if self._slots.handlers + count <= self._settings.slots else self._spare_routes
-        return self._send_claim(count, self._within_limits(routes), excluded, spare=True) if count else None
+        if plan := self._plan_claim():
+            return self._send_claim(plan)
+        if await self._is_stuck() and (plan := self._planner.plan_spare()):
+            return self._send_claim(plan)
+        return None
 
-    def _claimable_routes(self) -> Sequence[tuple[str, int]]:
-        return self._within_limits(self._routes)
+    async def _wait_for_work(self, plan: ClaimPlan, timeout_s: float) -> None:
+        """Wait until there may be work for ``plan``, or room for the work that it omitted."""
+        if self._planner.has_new_room:
+            return
+        if plan.omits_jobs and self._uses_tickets:
+            await self._wait_for_slot(_STUCK_S)  # leave the tickets to workers that can run any delivery
+        else:
+            routes = self._planner.routes()
+            await self._mechanism.wait([r for r in routes if r in plan.routes] if plan.omitted else routes, timeout_s)
 
-    def _within_limits(self, routes: Sequence[tuple[str, int]]) -> Sequence[tuple[str, int]]:
-        """Return the ``(handler, envelope version)`` pairs whose handlers may start another attempt on this worker."""
-        if self._limits_cleanup and not self._cleanup_capacity():
-            routes = tuple(route for route in routes if route[0] != CLEANUP)
-        return self._slots.stuck.claimable(routes)
+    async def _share_load(self) -> None:
+        """Keep this process's load visible to its siblings, and claim jobs again when they have caught up."""
+        if self._siblings is None:
+            return
+        try:
+            while True:
+                self._publish_load()
+                if self._planner.jobs_reopened():
+                    self._slots.freed.set()
+                    self._mechanism.hint()
+                await asyncio.sleep(PUBLISH_S)
+        finally:
+            self._siblings.publish(None)
 
-    def _cleanup_capacity(self) -> int:
-        """Return how many more sweep partitions can start while leaving slots and threads for other handlers."""
-        limit = cleanup_slots(min(self._settings.slots, self._settings.thread_limit))
-        return max(0, limit - sum(entry.lease.handler == CLEANUP for entry in self._slots.held()))
+    def _publish_load(self) -> None:
+        if self._siblings is not None:
+            can_claim = (
+                self._heartbeat.healthy
+                and self._closer.healthy
+                and not self._solo_turns.is_on
+                and len(self._planner.routes()) == len(self._routes)
+            )
+            self._siblings.publish(self._slots.jobs if can_claim else None)
 
     def _prefetch_claim(self, starting_count: int) -> None:
         """Request more deliveries early, so that the request overlaps with running those that were just claimed.
@@ -307,20 +328,15 @@ class Worker:
         """
         if self._solo_turns.is_next or self._stopping.is_set():
             return
-        if (count := self._free_capacity(starting_count)) >= min(_SMALL_CLAIM, self._settings.slots):
-            self._send_claim(count, self._claimable_routes())
+        if self._slots.webhooks is not None:
+            return  # a destination's room is known only once its deliveries have started
+        plan = self._plan_claim(starting_count)
+        if plan is not None and not plan.omitted and plan.size >= min(SMALL_CLAIM, self._settings.slots):
+            self._send_claim(plan)
 
-    def _send_claim(
-        self,
-        count: int,
-        routes: Sequence[tuple[str, int]],
-        excluded: Sequence[tuple[str, str]] = (),
-        *,
-        spare: bool = False,
-    ) -> _PendingClaim:
-        if self._limits_cleanup and (capacity := self._cleanup_capacity()):
-            count = min(count, capacity)  # the claim could return nothing but partitions
-        self._pending_claim = _PendingClaim(asyncio.create_task(self._receive(count, routes, excluded)), count, spare)
+    def _send_claim(self, plan: ClaimPlan) -> _PendingClaim:
+        self._planner.sent(plan)
+        self._pending_claim = _PendingClaim(asyncio.create_task(self._receive(plan)), plan)
         return self._pending_claim
 
     def _process_claim_result(self, claimed: ClaimResult) -> None:
@@ -335,6 +351,7 @@ class Worker:
         elif leases:
             self.burst.busy()
             self._slots.start_all(leases)
+            self._publish_load()
 
     async def _should_exit(self, claimed: ClaimResult, until_idle: bool) -> bool:
         """Return whether the worker should exit after an empty claim."""
@@ -343,9 +360,11 @@ class Worker:
     def _close(self, closing: AttemptCompletion) -> None:
         self._closer.add(closing)
 
-    def _on_attempt_ended(self, lease: Lease) -> None:
-        if lease.handler == CLEANUP:
-            self._mechanism.hint()  # partitions may have been excluded from the last claim
+    def _on_attempt_ended(self, lease: Lease, duration_s: float) -> None:
+        if self._siblings is not None and lease.handler != WEBHOOK:
+            self._siblings.job_ended(duration_s)
+        if self._planner.released(lease) or lease.handler == CLEANUP:
+            self._mechanism.hint()  # such deliveries may have been excluded from the last claim
 
     def _renew(self) -> None:
         self._heartbeat.renew()
@@ -355,53 +374,55 @@ class Worker:
             self.burst.busy()
             self._mechanism.hint()
 
-    def _free_capacity(self, starting_count: int = 0) -> int:
-        """Return how many more deliveries to claim, given that ``starting_count`` are about to start.
+    def _plan_claim(self, starting_count: int = 0) -> ClaimPlan | None:
+        """Plan the next claim, given that ``starting_count`` deliveries are about to start.
 
-        The result is at most the free slots, and is 0 while unrecorded outcomes are backing up. A worker with many
-        slots claims for half of them, so that the next claim overlaps with running this one.
+        Return None if the worker has no room, or while unrecorded outcomes are backing up.
         """
         if not self._heartbeat.healthy:
-            return 0  # extend leases first, or the claim could revoke their concurrency permits
-        if self._slots.stuck.entries and not self._claimable_routes():
-            return 0
+            return None  # extend leases first, or the claim could revoke their concurrency permits
         closer, slots = self._closer, self._settings.slots
-        free = self._slots.free - starting_count
         if self._solo_turns.is_on:
             # An attempt that is stuck or has lost its lease may run for ever.
             stuck = self._slots.stuck.entries
             busy = starting_count + sum(not (entry.lost or entry in stuck) for entry in self._slots.running.values())
             if self._solo_turns.goes_on(busy):
-                return int(busy == 0 and free > 0 and not closer.backlog)
+                routes = self._planner.routes()
+                can_claim = busy == 0 and self._slots.free > 0 and not closer.backlog and routes
+                return ClaimPlan(1, routes) if can_claim else None
         if self._is_solo_child and closer.backlog:
-            return 0  # a crash in the next attempt must not lose the previous outcome
-        if free <= 0 or closer.backlog > 2 * slots or not closer.healthy:
-            return 0
-        return min(free, max(_SMALL_CLAIM, slots // 2))
+            return None  # a crash in the next attempt must not lose the previous outcome
+        if closer.backlog > 2 * slots or not closer.healthy:
+            return None
+        return self._planner.plan(starting_count)
 
     async def _is_stuck(self) -> bool:
         """Wait briefly for a free slot. Return True if none was freed and nothing else prevents claiming."""
-        self._slots.freed.clear()
-        is_full = self._slots.free <= 0
-        try:
-            timeout_s = _STUCK_S if is_full else SOON_S if self._is_solo_child else 0.1
-            await asyncio.wait_for(self._slots.freed.wait(), timeout_s)
-        except TimeoutError:
-            can_claim = self._closer.healthy and not self._closer.backlog and self._heartbeat.healthy
-            return is_full and can_claim and not (self._is_solo_child or self._solo_turns.is_on)
-        return False
+        is_full = self._slots.free <= 0 and self._slots.webhooks is None
+        timeout_s = _STUCK_S if is_full else SOON_S if self._is_solo_child else 0.1
+        if self._planner.is_pausing:
+            is_full, timeout_s = False, PAUSE_S
+        if await self._wait_for_slot(timeout_s):
+            return False
+        can_claim = self._closer.healthy and not self._closer.backlog and self._heartbeat.healthy
+        return is_full and can_claim and not (self._is_solo_child or self._solo_turns.is_on)
 
-    async def _receive(
-        self, count: int, routes: Sequence[tuple[str, int]], excluded: Sequence[tuple[str, str]]
-    ) -> ClaimResult:
+    async def _wait_for_slot(self, timeout_s: float) -> bool:
+        """Wait up to ``timeout_s`` seconds for a slot to be freed, and return whether one was."""
+        self._slots.freed.clear()
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self._slots.freed.wait(), timeout_s)
+        return self._slots.freed.is_set()
+
+    async def _receive(self, plan: ClaimPlan) -> ClaimResult:
         solo = self._is_solo_child or self._solo_turns.is_next
-        wants = LaneDemand(1) if solo else self._lanes.wants(count)
+        wants = LaneDemand(1) if solo else self._lanes.wants(plan.size)
         # Hand leases to the heartbeat as soon as they are granted, because the event loop may be blocked.
         on_granted = partial(self._slots.grant, lease_clock() + self._settings.lease_s)
         worker = self._closer.worker = self.number
         try:
             return await self._mechanism.receive(
-                worker, routes, wants, self._lease_us, solo=solo, without=excluded, granted=on_granted
+                worker, plan.routes, wants, self._lease_us, solo=solo, without=plan.excluded, granted=on_granted
             )
         except Unregistered:
             await self._registration.renew(worker)
@@ -422,7 +443,7 @@ class Worker:
             return False
         stuck = self._slots.stuck.counts()
         # A stuck handler's pending deliveries count only if they can start before it returns.
-        if stuck and not claimed.full and await self._ledger.next_due(self._claimable_routes()) is not None:
+        if stuck and not claimed.full and await self._ledger.next_due(self._planner.routes()) is not None:
             return False
         routes = [route for route in self._routes if route[0] not in stuck]
         return not await self._ledger.outstanding(routes) and not await self._check_for_more_work()
@@ -431,7 +452,7 @@ class Worker:
         if self._is_busy():
             self.burst.busy()
             return False
-        self.burst.routes = self._claimable_routes()
+        self.burst.routes = self._planner.routes()
         # Waiting does not free a concurrency limit that a stuck attempt fills.
         blocked_claim = (
             claimed._replace(look_at=None) if claimed.full and self._slots.stuck.entries else self._blocked_claim

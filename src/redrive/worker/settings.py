@@ -20,6 +20,8 @@ class _DefaultValue(int):
 SLOTS: Final = _DefaultValue(100)
 SLOTS_OF_THREADS: Final = _DefaultValue(16)
 """Default slots with sync handlers. Each thread may open a connection, and PostgreSQL allows 100 by default."""
+WEBHOOK_SLOTS: Final = 2000
+"""Default slots for webhooks. A request that is waiting for its response costs only memory and a socket."""
 
 
 @dataclass(frozen=True, slots=True, init=False)
@@ -30,7 +32,7 @@ class WorkerSettings:
 
     Attributes:
         slots: Maximum concurrent attempts, which also bounds the attempts lost in a crash. Defaults to 100, or to 16 if
-            any handler is sync and ``threads`` is not set.
+            any handler is sync and ``threads`` is not set. If you set it, webhooks count too: see ``webhook_slots``.
         lease_s: Lease duration, 30 s by default. Leases are extended after a third of this time. Other workers detect a
             dead worker within ``lease_s + reap_s``, or half a lease later if they have just started.
         reap_s: Interval between checks for expired leases and deliveries. Defaults to 1 s.
@@ -49,6 +51,9 @@ class WorkerSettings:
         app_version: Your application's version, recorded so that failures can be traced to a deploy.
         handlers: Names or patterns, such as ``reports.*``, of the only handlers to run. By default all handlers run.
         exclude_handlers: Names or patterns of handlers that this worker does not run.
+        webhook_slots: Maximum concurrent webhooks in addition to ``slots``, of which one destination can use ``slots``.
+            With 0, webhooks share ``slots`` with jobs. Defaults to 2,000, or to 0 if ``slots`` or ``spare_slots`` is
+            set. The open-file limit can lower it.
 
     Raises:
         ConfigError: A value is out of range.
@@ -68,6 +73,7 @@ class WorkerSettings:
     app_version: str | None
     handlers: tuple[str, ...]
     exclude_handlers: tuple[str, ...]
+    webhook_slots: int | None
 
     def __init__(
         self,
@@ -85,6 +91,7 @@ class WorkerSettings:
         app_version: str | None = None,
         handlers: Sequence[str] = (),
         exclude_handlers: Sequence[str] = (),
+        webhook_slots: int | None = None,
     ) -> None:
         set_field = object.__setattr__  # the dataclass is frozen
         set_field(self, "slots", slots)
@@ -98,6 +105,7 @@ class WorkerSettings:
         set_field(self, "solo_app", solo_app)
         set_field(self, "breaker", breaker)
         set_field(self, "spare_slots", spare_slots)
+        set_field(self, "webhook_slots", webhook_slots)
         set_field(self, "app_version", None if app_version is None else check_label(app_version, "app_version"))
         for name, patterns in (("handlers", handlers), ("exclude_handlers", exclude_handlers)):
             pattern_list = (patterns,) if isinstance(patterns, str) else patterns
@@ -111,6 +119,10 @@ class WorkerSettings:
             raise ConfigError("worker slots must be 1 to 10000", param="slots")
         if self.spare_slots is not None and not 0 <= self.spare_slots <= 10_000:
             raise ConfigError("worker spare slots must be 0 to 10000", param="spare_slots")
+        if self.webhook_slots is not None and not 0 <= self.webhook_slots <= 10_000:
+            raise ConfigError("worker webhook slots must be 0 to 10000", param="webhook_slots")
+        if self.webhook_slots and self.spare_slots:
+            raise ConfigError("worker webhook slots replace spare slots; set only one of them", param="webhook_slots")
         if not 0.2 <= self.lease_s <= 3600:
             raise ConfigError("worker lease must be 0.2 s to 1 h", param="lease")
         if not 0.01 <= self.reap_s <= 600:
@@ -131,8 +143,23 @@ class WorkerSettings:
 
     def for_threads(self) -> WorkerSettings:
         """Return these settings with the default slot count for sync handlers, unless slots or threads are set."""
-        uses_default_slots = isinstance(self.slots, _DefaultValue) and self.threads is None
-        return replace(self, slots=SLOTS_OF_THREADS) if uses_default_slots else self
+        return replace(self, slots=SLOTS_OF_THREADS) if self.has_default_slots and self.threads is None else self
+
+    def with_default_slots(self, slots: int) -> WorkerSettings:
+        """Return these settings with another slot count, which is treated as a default rather than as set."""
+        return replace(self, slots=_DefaultValue(slots))
+
+    @property
+    def has_default_slots(self) -> bool:
+        """Whether ``slots`` was left unset."""
+        return isinstance(self.slots, _DefaultValue)
+
+    @property
+    def webhook_limit(self) -> int:
+        """The effective number of webhook slots, if the open-file limit allows them."""
+        if self.webhook_slots is not None:
+            return self.webhook_slots
+        return WEBHOOK_SLOTS if self.has_default_slots and self.spare_slots is None else 0
 
     @property
     def children(self) -> int:

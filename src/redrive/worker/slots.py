@@ -13,7 +13,7 @@ from typing import Final
 
 from redrive import logs, tracing
 from redrive.domain.delivery import AttemptCompletion, Lease, LeaseKey, lease_key
-from redrive.domain.handlers import runs_user_code
+from redrive.domain.handlers import WEBHOOK, runs_user_code
 from redrive.domain.outcome import (
     INTERRUPTED,
     OWN_FAULT,
@@ -32,6 +32,7 @@ from redrive.worker.outcomes import RAISED, error_name
 from redrive.worker.slot import RunningAttempt
 from redrive.worker.stuck import StuckAttempts
 from redrive.worker.tally import WorkerStatistics
+from redrive.worker.webhook_slots import WebhookSlots
 
 _CLOSED_IN_HANDLER: Final = Flag.CLOSED_IN_HANDLER.value
 _log = logging.getLogger("redrive.worker")
@@ -42,7 +43,8 @@ class Slots:
 
     ``close`` receives each outcome to record, and ``emptied`` is called when the last attempt finishes. ``renew`` is a
     blocking call that extends all leases in :meth:`held`. ``random`` returns a float in [0, 1) for retry jitter.
-    ``ended`` is called with each lease once its slot is free.
+    ``ended`` is called with each lease and its duration in seconds once its slot is free. With ``webhooks``, webhooks
+    use those slots instead of the regular ones.
     """
 
     def __init__(
@@ -57,10 +59,13 @@ class Slots:
         random: Callable[[], float],
         account: Account | None,
         spare: int = 0,
-        ended: Callable[[Lease], None] = lambda lease: None,
+        webhooks: WebhookSlots | None = None,
+        ended: Callable[[Lease, float], None] = lambda lease, duration_s: None,
     ) -> None:
         self._count = count
         self._spare = spare
+        self.webhooks = webhooks
+        self._webhook_count = 0
         self._ledger = ledger
         self._handlers = dict(handlers)
         self._close = close
@@ -75,13 +80,24 @@ class Slots:
         self.running: dict[LeaseKey, RunningAttempt] = {}
         self.stuck = StuckAttempts(handlers, count)
         self.freed = asyncio.Event()
-        self._empty = asyncio.Event()
+        self._settled = asyncio.Event()
+        self._settled_count = 0
         self.tally = WorkerStatistics()
 
     @property
     def free(self) -> int:
         """The number of free regular slots."""
-        return self._count - len(self.running) + len(self.stuck.entries)
+        return self._count - len(self.running) + len(self.stuck.entries) + self.in_webhook_slots
+
+    @property
+    def in_webhook_slots(self) -> int:
+        """The number of attempts that use webhook slots instead of regular ones."""
+        return 0 if self.webhooks is None else self._webhook_count
+
+    @property
+    def jobs(self) -> int:
+        """The number of running attempts that are neither webhooks nor stuck."""
+        return len(self.running) - self._webhook_count - len(self.stuck.entries)
 
     @property
     def handlers(self) -> int:
@@ -105,13 +121,14 @@ class Slots:
         """Whether any attempt is running."""
         return bool(self.running)
 
-    async def wait_until_empty(self, within_s: float) -> None:
-        """Wait up to ``within_s`` seconds for all running attempts to finish."""
-        if self.running:
-            self._empty.clear()
-            timer = asyncio.get_running_loop().call_later(within_s, self._empty.set)
+    async def wait_until_at_most(self, count: int, within_s: float) -> None:
+        """Wait up to ``within_s`` seconds until at most ``count`` attempts are running."""
+        if len(self.running) > count:
+            self._settled.clear()
+            self._settled_count = count
+            timer = asyncio.get_running_loop().call_later(within_s, self._settled.set)
             try:
-                await self._empty.wait()
+                await self._settled.wait()
             finally:
                 timer.cancel()
 
@@ -143,7 +160,7 @@ class Slots:
         loop = asyncio.get_running_loop()
         started: list[RunningAttempt] = []
         try:
-            for lease in leases:
+            for lease in _smallest_tenants_first(leases):
                 key = lease_key(lease)
                 entry = self._granted[key]
                 if key in self.running:
@@ -152,6 +169,10 @@ class Slots:
                     self._finish(entry, THROTTLED, 0)
                 else:
                     self.running[key] = entry
+                    if lease.handler == WEBHOOK:
+                        self._webhook_count += 1
+                        if self.webhooks is not None:
+                            self.webhooks.add(lease)
                     entry.task = loop.create_task(self._execute(entry))
                     started.append(entry)
                 del self._granted[key]
@@ -191,14 +212,19 @@ class Slots:
                     self._finish(entry, INTERRUPTED, 0)
                 self._release(entry)
 
-    def _release(self, entry: RunningAttempt) -> None:
+    def _release(self, entry: RunningAttempt, duration_s: float = 0.0) -> None:
         entry.task = None
+        if entry.lease.handler == WEBHOOK and entry.key in self.running:
+            self._webhook_count -= 1
+            if self.webhooks is not None:
+                self.webhooks.remove(entry.lease)
         self.running.pop(entry.key, None)
         self.stuck.entries.pop(entry, None)
         self.freed.set()
-        self._on_attempt_ended(entry.lease)
+        self._on_attempt_ended(entry.lease, duration_s)
+        if len(self.running) <= self._settled_count:
+            self._settled.set()
         if not self.running:
-            self._empty.set()
             self._on_empty()
 
     async def _execute(self, entry: RunningAttempt) -> None:
@@ -223,7 +249,7 @@ class Slots:
                 self._finish(entry, outcome, int((time.monotonic() - started_at) * 1e6))
         finally:
             # Remove the entry only after queueing its outcome, so that the heartbeat always finds the lease.
-            self._release(entry)
+            self._release(entry, time.monotonic() - started_at)
 
     async def _outcome(self, entry: RunningAttempt) -> Outcome | None:
         lease = entry.lease
@@ -280,6 +306,12 @@ class Slots:
             ):
                 other_entry.drop()
                 self._finish(other_entry, THROTTLED, 0)
+
+
+def _smallest_tenants_first(leases: Sequence[Lease]) -> Sequence[Lease]:
+    """Order a batch so that a tenant with few deliveries does not wait for another's backlog to start."""
+    counts = Counter(lease.tenant for lease in leases)
+    return sorted(leases, key=lambda lease: counts[lease.tenant]) if 1 < len(counts) < len(leases) else leases
 
 
 def _outcome_after_error(entry: RunningAttempt, exc: BaseException) -> Outcome:

@@ -1,0 +1,56 @@
+"""The number of webhook slots that the process's open-file limit allows."""
+
+from __future__ import annotations
+
+import contextlib
+import resource
+from typing import Final
+
+from redrive.domain.handlers import WEBHOOK
+from redrive.worker.settings import WorkerSettings
+
+_RESERVED_FILES: Final = 256
+"""Descriptors set aside for the ledger, logs and isolated processes."""
+_FILES_PER_SLOT: Final = 2
+"""Each slot has one connection, active or idle. The second descriptor is for the application, DNS and connecting."""
+
+
+def webhook_slots(settings: WorkerSettings, *, raised: bool = False) -> int:
+    """Return a worker's number of webhook slots, or 0 if webhooks use its regular slots.
+
+    With ``raised``, return the number that it will have after :func:`raise_limit`.
+    """
+    wanted = _wanted_slots(settings)
+    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1 if raised else 0]
+    if limit == resource.RLIM_INFINITY:
+        return wanted
+    # A very low limit still allows as many webhooks as the regular slots would.
+    return min(wanted, max(settings.slots, (limit - _RESERVED_FILES) // _FILES_PER_SLOT))
+
+
+def describe_slots(settings: WorkerSettings) -> str:
+    """Return the startup banner's clause about webhook slots, which is empty if there are none."""
+    count = webhook_slots(settings, raised=True)
+    remark = f" (raise `ulimit -n` to {_needed_files(settings)} for more)" if count < _wanted_slots(settings) else ""
+    return f", {count:,} more for webhooks{remark}" if count else ""
+
+
+def raise_limit(settings: WorkerSettings) -> None:
+    """Raise the soft open-file limit as far as the webhook slots need and the hard limit allows.
+
+    It is raised no further because child processes inherit it, and some programs close every possible descriptor.
+    """
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    needed = _needed_files(settings)
+    if _wanted_slots(settings) and soft != resource.RLIM_INFINITY and soft < needed:
+        with contextlib.suppress(OSError, ValueError):  # a sandbox may forbid it
+            new_soft = needed if hard == resource.RLIM_INFINITY else min(needed, hard)
+            resource.setrlimit(resource.RLIMIT_NOFILE, (new_soft, hard))
+
+
+def _needed_files(settings: WorkerSettings) -> int:
+    return _RESERVED_FILES + _FILES_PER_SLOT * _wanted_slots(settings)
+
+
+def _wanted_slots(settings: WorkerSettings) -> int:
+    return settings.webhook_limit if settings.runs(WEBHOOK) else 0

@@ -1,0 +1,199 @@
+"""The size and scope of a worker's next claim."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from redrive.domain.delivery import Lease
+from redrive.domain.handlers import CLEANUP, WEBHOOK, cleanup_slots, runs_user_code
+from redrive.domain.ports import ClaimResult
+from redrive.worker.settings import WorkerSettings
+from redrive.worker.siblings import Siblings
+from redrive.worker.slots import Slots
+from redrive.worker.webhook_slots import TENANT_WEBHOOKS
+
+SMALL_CLAIM: Final = 100
+"""Size below which a claim is not split, because its fixed cost outweighs the overlap."""
+_BULK_PAUSE_S: Final = 0.05
+"""Seconds between bulk claims while they find nothing behind the backlog."""
+PAUSE_S: Final = 0.01
+"""Seconds to wait for a backlog to free a slot, before repeating a claim that found nothing behind it."""
+_BATCH_S: Final = 0.01
+"""Seconds for which one claim's deliveries should occupy the event loop. New work waits for that long."""
+_MIN_BATCH: Final = 16
+_FLOWS_PER_SEARCH: Final = 256
+"""A lower bound on the flows that the ledger examines before it cuts a claim short."""
+_JOBS: Final = ("", "jobs")
+_WEBHOOKS: Final = ("", "webhooks")
+
+Routes = Sequence[tuple[str, int]]
+
+
+class ClaimPlan(NamedTuple):
+    """The arguments of a claim."""
+
+    size: int
+    routes: Routes
+    excluded: Sequence[tuple[str, str]] = ()
+    """The destinations and tenants to skip."""
+    omitted: frozenset[tuple[str, str]] = frozenset()
+    """Everything that was left out for lack of room: ``excluded``, all jobs or all webhooks."""
+    partial: bool = False
+    """Whether work that could start was left out. If so, a short result does not mean that the queue is empty."""
+
+    @property
+    def omits_jobs(self) -> bool:
+        """Whether the worker has no room for jobs."""
+        return _JOBS in self.omitted
+
+
+class ClaimPlanner:
+    """Plans claims so that every delivery can start immediately, whichever deliveries the ledger returns.
+
+    One claim normally covers jobs and webhooks, and is no larger than the least room among the job slots and the
+    destinations. Those without room are left out. Under a backlog, a claim that was small is followed by a *bulk*
+    claim, which also leaves out those with little room, so that they do not slow the rest.
+    """
+
+    def __init__(self, slots: Slots, routes: Routes, settings: WorkerSettings, siblings: Siblings | None) -> None:
+        self._slots = slots
+        self._routes = routes
+        self._settings = settings
+        self._siblings = siblings
+        handlers = {handler for handler, _ in routes}
+        self._limits_cleanup = CLEANUP in handlers and len(handlers) > 1
+        self._spare_routes = tuple(
+            route for route in routes if settings.spare_slots is not None or not runs_user_code(route[0])
+        )
+        """Routes that may exceed ``slots``. By default jobs may not, as each may need a pooled connection."""
+        self._max_size = max(SMALL_CLAIM, settings.slots // 2)
+        self._batch_size = float(self._max_size)
+        self._loop_cpu_s = 0.0
+        self._last = ClaimPlan(0, ())
+        self._was_full = False
+        self._full_at = 0.0
+        self._backlogged: frozenset[tuple[str, str]] = frozenset()
+        """The omissions of the last full claim. A claim that omits more is looking past its backlog."""
+        self._drained: frozenset[tuple[str, str]] = frozenset()
+        self._drained_until = 0.0
+        """Until this time, a claim that omits ``_drained`` is assumed to find nothing."""
+        self._skipped = 0
+        """The least number of flows that the current search has passed over."""
+        self.is_pausing = False
+        """Whether :meth:`plan` last chose to wait although there was room."""
+        self.has_new_room = False
+        """Whether something that the last claim omitted may have room now."""
+
+    def routes(self) -> Routes:
+        """Return the ``(handler, envelope version)`` pairs whose handlers may start another attempt on this worker."""
+        return self._within_limits(self._routes)
+
+    def plan(self, starting_count: int = 0) -> ClaimPlan | None:
+        """Plan the next claim, given that ``starting_count`` deliveries are about to start. Return None to wait."""
+        plan = self._plan(starting_count, bulk=False)
+        self.is_pausing = plan is not None and self._is_drained(plan) and time.monotonic() < self._full_at + PAUSE_S
+        if plan is None or self.is_pausing:
+            return None
+        if self._was_full and not self._last.partial and plan.size < self._settings.slots // 2:
+            bulk = self._plan(starting_count, bulk=True)
+            if bulk is not None and bulk.size > plan.size and not self._is_drained(bulk):
+                return bulk
+        return plan
+
+    def plan_spare(self) -> ClaimPlan | None:
+        """Plan a claim for the spare slots, for when slow destinations fill the others."""
+        count, excluded = self._slots.for_others()
+        routes = self._routes if self._slots.handlers + count <= self._settings.slots else self._spare_routes
+        size = self._within_cleanup_limit(count)
+        return ClaimPlan(size, self._within_limits(routes), excluded, partial=True) if size else None
+
+    def sent(self, plan: ClaimPlan) -> None:
+        """Record that a claim was sent."""
+        if self._settings.has_default_slots:
+            self._resize_batch()
+        self._last = plan
+        self.has_new_room = False
+
+    def received(self, claimed: ClaimResult) -> bool:
+        """Record the result of the last claim, and return whether more work may be due."""
+        is_more_due = len(claimed.leases) == self._last.size or claimed.more
+        self._skipped = self._skipped + _FLOWS_PER_SEARCH if claimed.more and not claimed.leases else 0
+        if self._skipped > len(self._last.excluded) >= _FLOWS_PER_SEARCH:
+            # So many excluded destinations cut every claim short. Stop after one pass over them.
+            is_more_due, self._skipped = False, 0
+        if is_more_due:
+            self._backlogged, self._full_at = self._last.omitted, time.monotonic()
+        elif self._was_full and not self._last.omitted <= self._backlogged:
+            self._drained, self._drained_until = self._last.omitted, time.monotonic() + _BULK_PAUSE_S
+        self._was_full = is_more_due
+        return is_more_due
+
+    def released(self, lease: Lease) -> bool:
+        """Record that an attempt ended. Return whether that makes room for work that the last claim omitted."""
+        if not (omitted := self._last.omitted) or self.has_new_room:
+            return False
+        if lease.handler == WEBHOOK:
+            scopes = (_WEBHOOKS, (WEBHOOK, lease.destination), (TENANT_WEBHOOKS, lease.tenant))
+            self.has_new_room = not omitted.isdisjoint(scopes)
+        else:
+            self.has_new_room = _JOBS in omitted
+        return self.has_new_room
+
+    def jobs_reopened(self) -> bool:
+        """Return whether the last claim omitted jobs and there is room for one now."""
+        return self._last.omits_jobs and self._job_room() > 0
+
+    def _is_drained(self, plan: ClaimPlan) -> bool:
+        return time.monotonic() < self._drained_until and plan.omitted >= self._drained
+
+    def _plan(self, starting_count: int, *, bulk: bool) -> ClaimPlan | None:
+        job_room = self._job_room() - starting_count
+        if self._slots.webhooks is None:
+            webhook_room, excluded = self._slots.free - starting_count, list[tuple[str, str]]()
+        else:
+            webhook_room, excluded = self._slots.webhooks.room(bulk=bulk)
+        routes, omitted = self.routes(), set(excluded)
+        rooms = [int(self._batch_size)]
+        if job_room > (webhook_room // 2 if bulk else 0):
+            rooms.append(job_room)
+        else:
+            routes = [route for route in routes if route[0] == WEBHOOK]
+            omitted.add(_JOBS)
+        if webhook_room > 0:
+            rooms.append(webhook_room)
+        else:
+            routes = [route for route in routes if route[0] != WEBHOOK]
+            omitted.add(_WEBHOOKS)
+        if not routes and (omitted or self._slots.stuck.entries):
+            return None
+        size = min(rooms) if _JOBS in omitted else self._within_cleanup_limit(min(rooms))
+        return ClaimPlan(size, routes, excluded, frozenset(omitted), partial=bulk)
+
+    def _job_room(self) -> int:
+        if self._siblings is None:
+            return self._slots.free
+        return min(self._slots.free, self._siblings.room(self._slots.jobs))
+
+    def _resize_batch(self) -> None:
+        """Move the size limit towards the number of deliveries that the event loop can process in ``_BATCH_S``."""
+        cpu_s = time.thread_time()
+        if self._was_full and self._last.size >= _MIN_BATCH and cpu_s > self._loop_cpu_s:
+            fitting = self._last.size * _BATCH_S / (cpu_s - self._loop_cpu_s)
+            self._batch_size = max(_MIN_BATCH, min(self._max_size, 0.75 * self._batch_size + 0.25 * fitting))
+        self._loop_cpu_s = cpu_s
+
+    def _within_limits(self, routes: Routes) -> Routes:
+        if self._limits_cleanup and not self._cleanup_capacity():
+            routes = tuple(route for route in routes if route[0] != CLEANUP)
+        return self._slots.stuck.claimable(routes)
+
+    def _within_cleanup_limit(self, count: int) -> int:
+        """Limit a claim's size, because the claim could return nothing but sweep partitions."""
+        return min(count, self._cleanup_capacity() or count) if self._limits_cleanup else count
+
+    def _cleanup_capacity(self) -> int:
+        """Return how many more sweep partitions can start while leaving slots and threads for other handlers."""
+        limit = cleanup_slots(min(self._settings.slots, self._settings.thread_limit))
+        return max(0, limit - sum(entry.lease.handler == CLEANUP for entry in self._slots.held()))

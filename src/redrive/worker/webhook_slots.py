@@ -1,0 +1,70 @@
+"""Slots that only webhooks use, and their division among destinations and tenants."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Final
+
+from redrive.domain.delivery import Lease
+from redrive.domain.handlers import WEBHOOK
+
+TENANT_WEBHOOKS: Final = f"{WEBHOOK}/tenant"
+"""Takes the place of the handler in a claim's exclusion that names a tenant instead of a destination."""
+SLOT_BYTES: Final = 16 * 1024
+"""Payload bytes per slot. A larger payload occupies several slots, which bounds the worker's memory."""
+
+
+class WebhookSlots:
+    """Counts running webhooks, so that receivers that do not respond always leave slots for the others.
+
+    A destination may have ``per_destination`` requests in flight, and fewer once half of the slots are in use. The last
+    quarter is reserved for destinations with none. A tenant stops at twice the number of slots that remain free.
+    """
+
+    def __init__(self, count: int, per_destination: int) -> None:
+        self._count = count
+        self._per_destination = per_destination
+        self._requests: Counter[str] = Counter()
+        self._tenant_slots: Counter[str] = Counter()
+        self.free = count
+
+    def add(self, lease: Lease) -> None:
+        """Count a webhook that is starting."""
+        self._change(lease, 1)
+
+    def remove(self, lease: Lease) -> None:
+        """Free the slots of a webhook that has finished."""
+        self._change(lease, -1)
+        if not self._requests[lease.destination]:
+            del self._requests[lease.destination]
+        if not self._tenant_slots[lease.tenant]:
+            del self._tenant_slots[lease.tenant]
+
+    def _change(self, lease: Lease, step: int) -> None:
+        slots = step * (1 + len(lease.payload or b"") // SLOT_BYTES)
+        self.free -= slots
+        self._requests[lease.destination] += step
+        self._tenant_slots[lease.tenant] += slots
+
+    def room(self, *, bulk: bool) -> tuple[int, list[tuple[str, str]]]:
+        """Return how many webhooks to claim, and the destinations and tenants to exclude.
+
+        A claim may return a single destination's deliveries, so the busiest destination that is not excluded limits its
+        size. A ``bulk`` claim is kept large by also excluding destinations that are more than half full.
+        """
+        if self.free <= 0:
+            return 0, []
+        limit = min(self._per_destination, self.free)
+        if self.free < self._count // 2:
+            limit = min(limit, max(1, self.free // 32))
+        most = 0 if self.free < self._count // 4 else limit // 2 if bulk else limit - 1
+        busiest = max(self._requests.values(), default=0)
+        excluded = []
+        if busiest > most:
+            excluded = [(WEBHOOK, destination) for destination, count in self._requests.items() if count > most]
+            busiest = max((count for count in self._requests.values() if count <= most), default=0)
+        if self.free <= self._count // 3:
+            excluded += [
+                (TENANT_WEBHOOKS, tenant) for tenant, slots in self._tenant_slots.items() if slots >= 2 * self.free
+            ]
+        return limit - busiest, excluded

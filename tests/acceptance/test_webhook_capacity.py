@@ -1,0 +1,171 @@
+"""A worker's webhook slots: receivers that never respond delay neither other webhooks nor jobs."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+from collections import Counter
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from tests.acceptance.engine_support import DEADLINE_S, loopback_policy, running_worker, settings, until
+
+from redrive import Context, Event, Redrive
+from redrive.app import JobSpec
+from redrive.worker.settings import SLOTS_OF_THREADS, WorkerSettings
+from redrive.worker.webhook_slots import SLOT_BYTES
+
+
+class Customers:
+    """An application and one receiver, which holds the requests for paths that start with ``hang`` until released."""
+
+    def __init__(self, app: Redrive, port: int) -> None:
+        self.app = app
+        self.port = port
+        self.held = Counter[str]()
+        self.answered = Counter[str]()
+        self.release = asyncio.Event()
+        self._events = 0
+
+    def add(self, name: str, tenant: str | None = None) -> None:
+        url = f"http://127.0.0.1:{self.port}/{name}"
+        self.app.destinations.add(name, settings(url, secrets=()), tenant=tenant or name)
+
+    def publish(self, tenant: str, count: int = 1, body: object = 1) -> None:
+        first, self._events = self._events, self._events + count
+        self.app.publish_many([Event("order.paid", body, n, tenant=tenant) for n in range(first, self._events)])
+
+    async def deliver_healthy(self, count: int = 3) -> None:
+        """Deliver webhooks one by one, so that the worker claims several times."""
+        for _ in range(count):
+            expected = self.answered["healthy"] + 1
+            await asyncio.to_thread(self.publish, "healthy")
+            await until(lambda expected=expected: self.answered["healthy"] == expected)  # type: ignore[misc]
+
+    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):
+            head = (await reader.readuntil(b"\r\n\r\n")).decode().lower()
+            await reader.readexactly(int(head.partition("content-length:")[2].split()[0]))
+            name = head.split()[1][1:]
+            if name.startswith("hang"):
+                self.held[name] += 1
+                await self.release.wait()
+            self.answered[name] += 1
+            writer.write(b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n")
+
+
+@pytest.fixture(params=["sqlite", "postgres"])
+def url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
+    return f"sqlite:///{tmp_path / 'ledger.db'}" if request.param == "sqlite" else request.getfixturevalue("database")
+
+
+@contextlib.asynccontextmanager
+async def customers_of(url: str, **worker: Any) -> AsyncIterator[Customers]:
+    """Yield an application with a sync handler and a healthy customer. The poll interval cannot hide a lost wake-up."""
+    server = await asyncio.start_server(lambda *streams: customers.serve(*streams), "127.0.0.1", 0, backlog=1024)
+    port = server.sockets[0].getsockname()[1]
+    with (
+        contextlib.closing(server),
+        Redrive(url, address_policy=loopback_policy(port), worker=WorkerSettings(poll_s=600, **worker)) as app,
+    ):
+        app.init()
+        app.handler("idle")(lambda context, payload: None)
+        customers = Customers(app, port)
+        customers.add("healthy")
+        yield customers
+
+
+@contextlib.asynccontextmanager
+async def working(customers: Customers) -> AsyncIterator[None]:
+    async with running_worker(customers.app):
+        try:
+            yield
+        finally:
+            customers.release.set()
+
+
+@contextlib.contextmanager
+def blocking_jobs(app: Redrive) -> Iterator[list[int]]:
+    """Register the handler ``block``, and yield the payloads of the jobs that have started."""
+    started: list[int] = []
+    release = threading.Event()
+
+    @app.handler("block")
+    def block(context: Context, payload: int) -> None:
+        started.append(payload)
+        release.wait(DEADLINE_S)
+
+    try:
+        yield started
+    finally:
+        release.set()
+
+
+def test_healthy_webhooks_and_jobs_run_while_many_requests_hang(url: str) -> None:
+    async def main() -> None:
+        async with customers_of(url) as customers:
+            for number in range(15):
+                customers.add(f"hang{number}")
+                customers.publish(f"hang{number}", 10)
+            with blocking_jobs(customers.app) as started:
+                customers.app.worker_settings = WorkerSettings(poll_s=600, drain_s=0)
+                async with working(customers):
+                    await until(lambda: customers.held.total() == 150)
+                    await customers.deliver_healthy()
+                    jobs = [JobSpec("block", n, key=n) for n in range(3 * SLOTS_OF_THREADS)]
+                    await asyncio.to_thread(customers.app.enqueue_many, jobs)
+                    await until(lambda: len(started) == SLOTS_OF_THREADS)
+                    await customers.deliver_healthy()
+                    assert customers.app.operations.status().dispositions["leased"].count <= 150 + SLOTS_OF_THREADS + 3
+                    assert len(started) == SLOTS_OF_THREADS
+                    assert customers.answered.keys() == {"healthy"}
+
+    asyncio.run(main())
+
+
+def test_a_backlogged_destination_gets_no_more_requests_than_the_worker_has_job_slots(url: str) -> None:
+    async def main() -> None:
+        async with customers_of(url) as customers:
+            customers.add("hang")
+            customers.publish("hang", 100)
+            async with working(customers):
+                await until(lambda: customers.held["hang"] >= SLOTS_OF_THREADS)
+                await customers.deliver_healthy()
+                assert customers.held["hang"] == SLOTS_OF_THREADS
+                customers.release.set()
+                await until(lambda: customers.answered["hang"] == 100)
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("body", [1, ["x" * SLOT_BYTES]], ids=["small", "large"])
+def test_backlogged_destinations_leave_slots_for_one_that_has_no_requests(tmp_path: Path, body: object) -> None:
+    async def main() -> None:
+        async with customers_of(f"sqlite:///{tmp_path / 'ledger.db'}", webhook_slots=128) as customers:
+            for number in range(12):
+                customers.add(f"hang{number}")
+                customers.publish(f"hang{number}", 20, body)
+            slots_each = 1 if body == 1 else 2
+            async with working(customers):
+                await until(lambda: customers.held.total() * slots_each >= 64)
+                await customers.deliver_healthy(10)
+                assert customers.held.total() * slots_each < 128
+
+    asyncio.run(main())
+
+
+def test_an_explicit_slot_count_also_limits_webhooks(tmp_path: Path) -> None:
+    async def main() -> None:
+        async with customers_of(f"sqlite:///{tmp_path / 'ledger.db'}", slots=10) as customers:
+            for number in range(4):
+                customers.add(f"hang{number}")
+                customers.publish(f"hang{number}", 10)
+            async with working(customers):
+                await until(lambda: customers.held.total() >= 10)
+                await customers.deliver_healthy()  # in the spare slots
+                assert customers.held.total() == 10
+
+    asyncio.run(main())
