@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from redrive.domain.delivery import Lease
 from redrive.domain.handlers import CLEANUP, WEBHOOK, cleanup_slots, runs_user_code
 from redrive.domain.ports import ClaimResult
+from redrive.worker.batch_size import BatchSize
 from redrive.worker.settings import WorkerSettings
 from redrive.worker.siblings import Siblings
 from redrive.worker.slots import Slots
@@ -20,9 +21,6 @@ _BULK_PAUSE_S: Final = 0.05
 """Seconds between bulk claims while they find nothing behind the backlog."""
 PAUSE_S: Final = 0.01
 """Seconds to wait for a backlog to free a slot, before repeating a claim that found nothing behind it."""
-_BATCH_S: Final = 0.01
-"""Seconds for which one claim's deliveries should occupy the event loop. New work waits for that long."""
-_MIN_BATCH: Final = 16
 _FLOWS_PER_SEARCH: Final = 256
 """A lower bound on the flows that the ledger examines before it cuts a claim short."""
 _JOBS: Final = ("", "jobs")
@@ -69,8 +67,7 @@ class ClaimPlanner:
         )
         """Routes that may exceed ``slots``. By default jobs may not, as each may need a pooled connection."""
         self._max_size = max(SMALL_CLAIM, settings.slots // 2)
-        self._batch_size = float(self._max_size)
-        self._loop_cpu_s = 0.0
+        self._batch_size = BatchSize(self._max_size) if settings.has_default_slots else None
         self._last = ClaimPlan(0, ())
         self._was_full = False
         self._full_at = 0.0
@@ -111,8 +108,6 @@ class ClaimPlanner:
 
     def sent(self, plan: ClaimPlan) -> None:
         """Record that a claim was sent."""
-        if self._settings.has_default_slots:
-            self._resize_batch()
         self._last = plan
         self.has_new_room = False
 
@@ -127,6 +122,8 @@ class ClaimPlanner:
             self._backlogged, self._full_at = self._last.omitted, time.monotonic()
         elif self._was_full and not self._last.omitted <= self._backlogged:
             self._drained, self._drained_until = self._last.omitted, time.monotonic() + _BULK_PAUSE_S
+        if self._batch_size is not None:
+            self._batch_size.observe(claimed.leases, self._slots.failures, is_backlog=self._was_full and is_more_due)
         self._was_full = is_more_due
         return is_more_due
 
@@ -155,7 +152,7 @@ class ClaimPlanner:
         else:
             webhook_room, excluded = self._slots.webhooks.room(bulk=bulk)
         routes, omitted = self.routes(), set(excluded)
-        rooms = [int(self._batch_size)]
+        rooms = [self._max_size if self._batch_size is None else self._batch_size.limit]
         if job_room > (webhook_room // 2 if bulk else 0):
             rooms.append(job_room)
         else:
@@ -175,14 +172,6 @@ class ClaimPlanner:
         if self._siblings is None:
             return self._slots.free
         return min(self._slots.free, self._siblings.room(self._slots.jobs))
-
-    def _resize_batch(self) -> None:
-        """Move the size limit towards the number of deliveries that the event loop can process in ``_BATCH_S``."""
-        cpu_s = time.thread_time()
-        if self._was_full and self._last.size >= _MIN_BATCH and cpu_s > self._loop_cpu_s:
-            fitting = self._last.size * _BATCH_S / (cpu_s - self._loop_cpu_s)
-            self._batch_size = max(_MIN_BATCH, min(self._max_size, 0.75 * self._batch_size + 0.25 * fitting))
-        self._loop_cpu_s = cpu_s
 
     def _within_limits(self, routes: Routes) -> Routes:
         if self._limits_cleanup and not self._cleanup_capacity():

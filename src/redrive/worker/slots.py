@@ -83,6 +83,8 @@ class Slots:
         self._settled = asyncio.Event()
         self._settled_count = 0
         self.tally = WorkerStatistics()
+        self.failures = 0
+        """The number of attempts that have ended without success."""
 
     @property
     def free(self) -> int:
@@ -291,6 +293,7 @@ class Slots:
             return  # the handler has already recorded the outcome
         jitter = 0.0
         if outcome.kind not in SUCCESS:
+            self.failures += 1
             if self._blocks.learn(lease, outcome):
                 self._throttle(entry)
             jitter = self._random()

@@ -1,0 +1,54 @@
+"""The size limit of a claim, which bounds how long new work waits behind a backlog."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from typing import Final
+
+from redrive.domain.delivery import Lease
+
+MIN_SIZE: Final = 16
+_BATCH_S: Final = 0.01
+"""CPU seconds for which one claim's deliveries should occupy the event loop."""
+_SHARED_S: Final = 5.0
+"""Seconds for which a worker counts as shared after it served more than one tenant."""
+
+
+class BatchSize:
+    """Adapts the size of claims to a backlog's cost. Larger claims drain it faster, but delay other tenants more.
+
+    A backlog that mostly fails gains little from speed, so it gets the smallest claims while other tenants are active.
+    """
+
+    def __init__(self, maximum: int) -> None:
+        self._maximum = maximum
+        self._size = float(maximum)
+        self._cpu_s = 0.0
+        self._failures = 0
+        self._failure_share = 0.0
+        self._tenants: set[str] = set()
+        self._shared_until = 0.0
+
+    @property
+    def limit(self) -> int:
+        """The maximum size of the next claim."""
+        yields = self._failure_share > 0.5 and time.monotonic() < self._shared_until
+        return MIN_SIZE if yields else int(self._size)
+
+    def observe(self, leases: Sequence[Lease], failures: int, *, is_backlog: bool) -> None:
+        """Record a claim's ``leases``, and the worker's total number of ``failures`` so far.
+
+        ``is_backlog`` means that this claim and the previous one were full, so that the worker did not wait in between.
+        """
+        cpu_s = time.thread_time()
+        if tenants := {lease.tenant for lease in leases}:
+            if len(tenants | self._tenants) > 1:
+                self._shared_until = time.monotonic() + _SHARED_S
+            self._tenants = tenants
+            self._failure_share += (min(1.0, (failures - self._failures) / len(leases)) - self._failure_share) / 4
+            self._failures = failures
+        if is_backlog and len(leases) >= MIN_SIZE and cpu_s > self._cpu_s:
+            fitting = len(leases) * _BATCH_S / (cpu_s - self._cpu_s)
+            self._size = max(MIN_SIZE, min(self._maximum, self._size + (fitting - self._size) / 4))
+        self._cpu_s = cpu_s
