@@ -27,7 +27,10 @@ from redrive.worker.blocks import Account
 from redrive.worker.burst import SOON_S, Burst
 from redrive.worker.claim_planner import PAUSE_S, SMALL_CLAIM, ClaimPlan, ClaimPlanner
 from redrive.worker.closer import OutcomeWriter
+from redrive.worker.drain import LAST_S as LAST_S
+from redrive.worker.drain import drain
 from redrive.worker.exclusive import ExclusiveAttempts
+from redrive.worker.exit_condition import ExitCondition
 from redrive.worker.failures import FailureStreak
 from redrive.worker.heartbeat import Heartbeat, lease_clock
 from redrive.worker.lanes import Lanes
@@ -44,8 +47,6 @@ _STUCK_S: Final = 0.25
 """Seconds without a free slot after which spare slots are offered to other destinations."""
 _GATHER_S: Final = 0.002
 """Seconds that short attempts get to finish before the next claim, so that a backlog is claimed in full batches."""
-LAST_S: Final = 1.0
-"""Seconds allowed after the drain timeout for recording outcomes."""
 MOMENT_S: Final = 0.5
 _log = logging.getLogger("redrive.worker")
 
@@ -201,7 +202,19 @@ class Worker:
         self._heartbeat.start()
         closer_task = self._record_outcomes()
         maintenance_task = asyncio.create_task(maintenance.run())
-        self._claim_task = asyncio.create_task(self._claim(until_idle))
+        exit_condition = ExitCondition(
+            self._ledger,
+            self._routes,
+            self._settings,
+            slots=self._slots,
+            planner=self._planner,
+            closer=self._closer,
+            burst=self.burst,
+            until_idle=until_idle,
+            solo=self._is_solo_child,
+            more=self._has_more_work,
+        )
+        self._claim_task = asyncio.create_task(self._claim(exit_condition))
         load_task = asyncio.create_task(self._share_load())
         drain_deadline = 0.0
         try:
@@ -214,7 +227,16 @@ class Worker:
                 # If all tasks in the loop were cancelled, restart the closer for the drain.
                 if closer_task.cancelled() or closer_task.cancelling():
                     closer_task = self._record_outcomes()
-                await self._drain(closer_task, drain_deadline)
+                request, self._pending_claim = self._pending_claim, None
+                await drain(
+                    self._slots,
+                    self._closer,
+                    closer_task,
+                    claim=None if request is None else request.claim,
+                    leftover=lambda: self._ledger.leftover(self.number),
+                    drain_s=self._settings.drain_s,
+                    drain_deadline=drain_deadline,
+                )
         finally:
             closer_task.cancel()
             maintenance_task.cancel()
@@ -241,7 +263,7 @@ class Worker:
         self._fatal_error = exc
         self.stop()
 
-    async def _claim(self, until_idle: bool) -> None:
+    async def _claim(self, exit_condition: ExitCondition) -> None:
         """Claim deliveries, start them and wait for more, until stopped or out of work."""
         failures = FailureStreak("claiming", self._random)
         while not self._stopping.is_set():
@@ -263,11 +285,11 @@ class Worker:
                 if is_more_due and self._pending_claim is None:
                     await self._slots.wait_until_at_most(earlier_webhooks, _GATHER_S)
                 elif not (is_more_due or request.plan.partial):
-                    if not leases and await self._should_exit(claimed, until_idle):
+                    if not leases and await exit_condition.is_met(claimed, self._blocked_claim):
                         return
                     if leases:
                         await asyncio.sleep(0)  # start the handlers before the query for the next due time
-                    await self._wait_for_work(request.plan, SOON_S if until_idle else self._poll_timeout_s())
+                    await self._wait_for_work(request.plan, exit_condition.poll_timeout_s())
             except Exception as exc:
                 if self._pending_claim is request:
                     self._pending_claim = None
@@ -294,8 +316,7 @@ class Worker:
         if plan.omits_jobs and self._uses_tickets:
             await self._wait_for_slot(_STUCK_S)  # leave the tickets to workers that can run any delivery
         else:
-            routes = self._planner.routes()
-            await self._mechanism.wait([r for r in routes if r in plan.routes] if plan.omitted else routes, timeout_s)
+            await self._mechanism.wait(plan.routes if plan.omitted else self._planner.routes(), timeout_s)
 
     async def _share_load(self) -> None:
         """Keep this process's load visible to its siblings, and claim jobs again when they have caught up."""
@@ -352,10 +373,6 @@ class Worker:
             self.burst.busy()
             self._slots.start_all(leases)
             self._publish_load()
-
-    async def _should_exit(self, claimed: ClaimResult, until_idle: bool) -> bool:
-        """Return whether the worker should exit after an empty claim."""
-        return (until_idle and await self._is_idle(claimed)) or await self._is_burst_finished(claimed)
 
     def _close(self, closing: AttemptCompletion) -> None:
         self._closer.add(closing)
@@ -431,47 +448,6 @@ class Worker:
             self._slots.forget()
             raise
 
-    def _is_busy(self) -> bool:
-        """Return whether the worker has running attempts or unrecorded outcomes to wait for.
-
-        An attempt that is stuck past its timeout counts only for ``drain_s`` seconds after it was detected.
-        """
-        return not self._slots.all_stuck_since(lease_clock() - self._settings.drain_s) or self._closer.backlog > 0
-
-    async def _is_idle(self, claimed: ClaimResult) -> bool:
-        if self._is_busy():
-            return False
-        stuck = self._slots.stuck.counts()
-        # A stuck handler's pending deliveries count only if they can start before it returns.
-        if stuck and not claimed.full and await self._ledger.next_due(self._planner.routes()) is not None:
-            return False
-        routes = [route for route in self._routes if route[0] not in stuck]
-        return not await self._ledger.outstanding(routes) and not await self._check_for_more_work()
-
-    async def _is_burst_finished(self, claimed: ClaimResult) -> bool:
-        if self._is_busy():
-            self.burst.busy()
-            return False
-        self.burst.routes = self._planner.routes()
-        # Waiting does not free a concurrency limit that a stuck attempt fills.
-        blocked_claim = (
-            claimed._replace(look_at=None) if claimed.full and self._slots.stuck.entries else self._blocked_claim
-        )
-        if not await self.burst.ends(blocked_claim, solo=self._is_solo_child):
-            return False
-        if await self._check_for_more_work():
-            self.burst.go_on()
-        return self.burst.spent
-
-    async def _check_for_more_work(self) -> bool:
-        return self._has_more_work is not None and await self._has_more_work()
-
-    def _poll_timeout_s(self) -> float:
-        """Return the maximum seconds to wait for work. A burst run is woken when its last attempt finishes."""
-        if self._slots.busy:
-            return self._settings.poll_s
-        return self.burst.patience(self._settings.poll_s, closing=self._closer.backlog > 0)
-
     async def reap(self) -> None:
         """Process expired leases and deliveries. This is a maintenance task."""
 
@@ -490,41 +466,6 @@ class Worker:
         worker_report = self._slots.stuck.add_to(self.tally.take())
         if worker_report is not None:
             await self._ledger.report(self.number, worker_report, self._settings.breaker)
-
-    async def _drain(self, closer_task: asyncio.Task[None], drain_deadline: float) -> None:
-        """Wait for running attempts until the deadline. Requeue unstarted deliveries and let other leases expire."""
-        loop = asyncio.get_running_loop()
-        final_deadline = drain_deadline + LAST_S
-        closer = self._closer
-        closer.hurry()
-        self._slots.withdraw()
-        request, self._pending_claim = self._pending_claim, None
-        if request is not None:
-            await asyncio.wait({request.claim}, timeout=final_deadline - loop.time())
-            if request.claim.cancelled():  # all tasks were cancelled, but the ledger may still have granted leases
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout_at(final_deadline):
-                        self._slots.give_back(await self._ledger.leftover(self.number))
-            elif request.claim.done() and request.claim.exception() is None:
-                self._slots.give_back(request.claim.result().leases)
-        while not self._slots.all_stuck_since(lease_clock() - self._settings.drain_s) and loop.time() < drain_deadline:
-            self._slots.freed.clear()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout_at(drain_deadline):
-                    await self._slots.freed.wait()
-        if self._slots.running:
-            _log.warning("%d attempts exceeded the drain timeout; their leases will expire", len(self._slots.running))
-        settled = asyncio.create_task(closer.settled())
-        try:
-            await asyncio.wait(
-                {settled, closer_task}, timeout=final_deadline - loop.time(), return_when=asyncio.FIRST_COMPLETED
-            )
-        finally:
-            settled.cancel()
-        if closer.backlog:
-            _log.error(
-                "%d outcomes could not be stored before shutdown; those deliveries may run again", closer.backlog
-            )
 
     async def _shut_down(self, tasks: set[asyncio.Task[None]], drain_deadline: float, *, recorded: bool) -> None:
         """Stop the remaining tasks, and mark the worker as stopped if all outcomes are ``recorded``.

@@ -1,0 +1,63 @@
+"""The drain of a stopping worker."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from redrive.domain.delivery import Lease
+from redrive.domain.ports import ClaimResult
+from redrive.worker.closer import OutcomeWriter
+from redrive.worker.heartbeat import lease_clock
+from redrive.worker.slots import Slots
+
+LAST_S: Final = 1.0
+"""Seconds allowed after the drain timeout for recording outcomes."""
+_log = logging.getLogger("redrive.worker")
+
+
+async def drain(
+    slots: Slots,
+    closer: OutcomeWriter,
+    closer_task: asyncio.Task[None],
+    *,
+    claim: asyncio.Task[ClaimResult] | None,
+    leftover: Callable[[], Awaitable[list[Lease]]],
+    drain_s: float,
+    drain_deadline: float,
+) -> None:
+    """Wait for running attempts until the deadline. Requeue unstarted deliveries and let other leases expire.
+
+    ``claim`` is the claim in flight, if any. ``leftover`` returns its leases if it was cancelled.
+    """
+    loop = asyncio.get_running_loop()
+    final_deadline = drain_deadline + LAST_S
+    closer.hurry()
+    slots.withdraw()
+    if claim is not None:
+        await asyncio.wait({claim}, timeout=final_deadline - loop.time())
+        if claim.cancelled():  # all tasks were cancelled, but the ledger may still have granted leases
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout_at(final_deadline):
+                    slots.give_back(await leftover())
+        elif claim.done() and claim.exception() is None:
+            slots.give_back(claim.result().leases)
+    while not slots.all_stuck_since(lease_clock() - drain_s) and loop.time() < drain_deadline:
+        slots.freed.clear()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout_at(drain_deadline):
+                await slots.freed.wait()
+    if slots.running:
+        _log.warning("%d attempts exceeded the drain timeout; their leases will expire", len(slots.running))
+    settled = asyncio.create_task(closer.settled())
+    try:
+        await asyncio.wait(
+            {settled, closer_task}, timeout=final_deadline - loop.time(), return_when=asyncio.FIRST_COMPLETED
+        )
+    finally:
+        settled.cancel()
+    if closer.backlog:
+        _log.error("%d outcomes could not be stored before shutdown; those deliveries may run again", closer.backlog)

@@ -1,0 +1,90 @@
+"""The decision to stop a worker that has run out of work."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from redrive.domain.ports import ClaimResult, WorkLedger
+from redrive.worker.burst import SOON_S, Burst
+from redrive.worker.claim_planner import ClaimPlanner, Routes
+from redrive.worker.closer import OutcomeWriter
+from redrive.worker.heartbeat import lease_clock
+from redrive.worker.settings import WorkerSettings
+from redrive.worker.slots import Slots
+
+
+class ExitCondition:
+    """Decides when an ``until_idle`` or burst run ends. ``more`` is a final check for work before it does."""
+
+    def __init__(
+        self,
+        ledger: WorkLedger,
+        routes: Routes,
+        settings: WorkerSettings,
+        *,
+        slots: Slots,
+        planner: ClaimPlanner,
+        closer: OutcomeWriter,
+        burst: Burst,
+        until_idle: bool,
+        solo: bool,
+        more: Callable[[], Awaitable[bool]] | None,
+    ) -> None:
+        self._ledger = ledger
+        self._routes = routes
+        self._drain_s = settings.drain_s
+        self._poll_s = settings.poll_s
+        self._slots = slots
+        self._planner = planner
+        self._closer = closer
+        self._burst = burst
+        self._until_idle = until_idle
+        self._is_solo_child = solo
+        self._has_more_work = more
+
+    async def is_met(self, claimed: ClaimResult, blocked_claim: ClaimResult | None) -> bool:
+        """Return whether to exit after an empty claim. ``blocked_claim`` is that claim if all due work was blocked."""
+        if self._until_idle and await self._is_idle(claimed):
+            return True
+        return await self._is_burst_finished(claimed, blocked_claim)
+
+    def poll_timeout_s(self) -> float:
+        """Return the maximum seconds to wait for work. A burst run is woken when its last attempt finishes."""
+        if self._until_idle:
+            return SOON_S
+        if self._slots.busy:
+            return self._poll_s
+        return self._burst.patience(self._poll_s, closing=self._closer.backlog > 0)
+
+    def _is_busy(self) -> bool:
+        """Return whether the worker has running attempts or unrecorded outcomes to wait for.
+
+        An attempt that is stuck past its timeout counts only for ``drain_s`` seconds after it was detected.
+        """
+        return not self._slots.all_stuck_since(lease_clock() - self._drain_s) or self._closer.backlog > 0
+
+    async def _is_idle(self, claimed: ClaimResult) -> bool:
+        if self._is_busy():
+            return False
+        stuck = self._slots.stuck.counts()
+        # A stuck handler's pending deliveries count only if they can start before it returns.
+        if stuck and not claimed.full and await self._ledger.next_due(self._planner.routes()) is not None:
+            return False
+        routes = [route for route in self._routes if route[0] not in stuck]
+        return not await self._ledger.outstanding(routes) and not await self._check_for_more_work()
+
+    async def _is_burst_finished(self, claimed: ClaimResult, blocked_claim: ClaimResult | None) -> bool:
+        if self._is_busy():
+            self._burst.busy()
+            return False
+        self._burst.routes = self._planner.routes()
+        # Waiting does not free a concurrency limit that a stuck attempt fills.
+        blocked_claim = claimed._replace(look_at=None) if claimed.full and self._slots.stuck.entries else blocked_claim
+        if not await self._burst.ends(blocked_claim, solo=self._is_solo_child):
+            return False
+        if await self._check_for_more_work():
+            self._burst.go_on()
+        return self._burst.spent
+
+    async def _check_for_more_work(self) -> bool:
+        return self._has_more_work is not None and await self._has_more_work()
