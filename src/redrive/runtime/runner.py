@@ -170,7 +170,7 @@ def enable_logs() -> None:
 
 @contextlib.asynccontextmanager
 async def _open_sender(webhook_slots: int) -> AsyncIterator[Sender]:
-    # The slots already limit each destination. A limit per host would make leased webhooks wait for other tenants'.
+    # The slots already limit each destination. A lower limit here would make leased webhooks wait.
     sender = Sender(max_connections=webhook_slots, max_per_endpoint=webhook_slots) if webhook_slots else Sender()
     try:
         yield sender
