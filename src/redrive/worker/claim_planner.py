@@ -20,7 +20,7 @@ SMALL_CLAIM: Final = 100
 _BULK_PAUSE_S: Final = 0.05
 """Seconds between bulk claims while they find nothing behind the backlog."""
 PAUSE_S: Final = 0.01
-"""Seconds to wait for a backlog to free a slot, before repeating a claim that found nothing behind it."""
+"""Seconds to wait for a backlog to free a slot, before a claim looks for other work behind it."""
 _FLOWS_PER_SEARCH: Final = 256
 """A lower bound on the flows that the ledger examines before it cuts a claim short."""
 _JOBS: Final = ("", "jobs")
@@ -75,7 +75,7 @@ class ClaimPlanner:
         """The omissions of the last full claim. A claim that omits more is looking past its backlog."""
         self._drained: frozenset[tuple[str, str]] = frozenset()
         self._drained_until = 0.0
-        """Until this time, a claim that omits ``_drained`` is assumed to find nothing."""
+        """Until this time, a bulk claim that omits ``_drained`` is assumed to find nothing."""
         self._skipped = 0
         """The least number of flows that the current search has passed over."""
         self.is_pausing = False
@@ -90,7 +90,9 @@ class ClaimPlanner:
     def plan(self, starting_count: int = 0) -> ClaimPlan | None:
         """Plan the next claim, given that ``starting_count`` deliveries are about to start. Return None to wait."""
         plan = self._plan(starting_count, bulk=False)
-        self.is_pausing = plan is not None and self._is_drained(plan) and time.monotonic() < self._full_at + PAUSE_S
+        self.is_pausing = (
+            plan is not None and not plan.omitted <= self._backlogged and time.monotonic() < self._full_at + PAUSE_S
+        )
         if plan is None or self.is_pausing:
             return None
         if self._was_full and not self._last.partial and plan.size < self._settings.slots // 2:
@@ -120,7 +122,7 @@ class ClaimPlanner:
             is_more_due, self._skipped = False, 0
         if is_more_due:
             self._backlogged, self._full_at = self._last.omitted, time.monotonic()
-        elif self._was_full and not self._last.omitted <= self._backlogged:
+        elif self._last.partial:
             self._drained, self._drained_until = self._last.omitted, time.monotonic() + _BULK_PAUSE_S
         if self._batch_size is not None:
             self._batch_size.observe(claimed.leases, self._slots.failures, is_backlog=self._was_full and is_more_due)

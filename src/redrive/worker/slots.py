@@ -304,6 +304,7 @@ class Slots:
         for other_entry in list(self.running.values()):
             if (
                 other_entry is not throttled_entry
+                and not other_entry.started
                 and self._blocks.together(throttled_entry.lease, other_entry.lease)
                 and other_entry.withdraw()
             ):
