@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Sequence
 from typing import Final, NamedTuple
@@ -80,8 +81,8 @@ class ClaimPlanner:
         """The least number of flows that the current search has passed over."""
         self.is_pausing = False
         """Whether :meth:`plan` last chose to wait although there was room."""
-        self.has_new_room = False
-        """Whether something that the last claim omitted may have room now."""
+        self.new_room = asyncio.Event()
+        """Set when something that the last claim omitted may have room now."""
 
     def routes(self) -> Routes:
         """Return the ``(handler, envelope version)`` pairs whose handlers may start another attempt on this worker."""
@@ -111,7 +112,7 @@ class ClaimPlanner:
     def sent(self, plan: ClaimPlan) -> None:
         """Record that a claim was sent."""
         self._last = plan
-        self.has_new_room = False
+        self.new_room.clear()
 
     def received(self, claimed: ClaimResult) -> bool:
         """Record the result of the last claim, and return whether more work may be due."""
@@ -129,16 +130,12 @@ class ClaimPlanner:
         self._was_full = is_more_due
         return is_more_due
 
-    def released(self, lease: Lease) -> bool:
-        """Record that an attempt ended. Return whether that makes room for work that the last claim omitted."""
-        if not (omitted := self._last.omitted) or self.has_new_room:
-            return False
-        if lease.handler == WEBHOOK:
-            scopes = (_WEBHOOKS, (WEBHOOK, lease.destination), (TENANT_WEBHOOKS, lease.tenant))
-            self.has_new_room = not omitted.isdisjoint(scopes)
-        else:
-            self.has_new_room = _JOBS in omitted
-        return self.has_new_room
+    def released(self, lease: Lease) -> None:
+        """Record that an attempt ended, which may make room for work that the last claim omitted."""
+        if omitted := self._last.omitted:
+            webhook_scopes = (_WEBHOOKS, (WEBHOOK, lease.destination), (TENANT_WEBHOOKS, lease.tenant))
+            if not omitted.isdisjoint(webhook_scopes if lease.handler == WEBHOOK else (_JOBS,)):
+                self.new_room.set()
 
     def jobs_reopened(self) -> bool:
         """Return whether the last claim omitted jobs and there is room for one now."""

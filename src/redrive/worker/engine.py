@@ -311,12 +311,15 @@ class Worker:
 
     async def _wait_for_work(self, plan: ClaimPlan, timeout_s: float) -> None:
         """Wait until there may be work for ``plan``, or room for the work that it omitted."""
-        if self._planner.has_new_room:
+        if not plan.omitted:
+            await self._mechanism.wait(self._planner.routes(), timeout_s)
+        elif self._planner.new_room.is_set():
             return
-        if plan.omits_jobs and self._uses_tickets:
+        elif plan.omits_jobs and self._uses_tickets:
             await self._wait_for_slot(_STUCK_S)  # leave the tickets to workers that can run any delivery
         else:
-            await self._mechanism.wait(plan.routes if plan.omitted else self._planner.routes(), timeout_s)
+            # A hint is not enough, because the mechanism may postpone it.
+            await unless(self._planner.new_room, self._mechanism.wait(plan.routes, timeout_s))
 
     async def _share_load(self) -> None:
         """Keep this process's load visible to its siblings, and claim jobs again when they have caught up."""
@@ -327,7 +330,7 @@ class Worker:
                 self._publish_load()
                 if self._planner.jobs_reopened():
                     self._slots.freed.set()
-                    self._mechanism.hint()
+                    self._planner.new_room.set()
                 await asyncio.sleep(PUBLISH_S)
         finally:
             self._siblings.publish(None)
@@ -380,8 +383,9 @@ class Worker:
     def _on_attempt_ended(self, lease: Lease, duration_s: float) -> None:
         if self._siblings is not None and lease.handler != WEBHOOK:
             self._siblings.job_ended(duration_s)
-        if self._planner.released(lease) or lease.handler == CLEANUP:
-            self._mechanism.hint()  # such deliveries may have been excluded from the last claim
+        self._planner.released(lease)
+        if lease.handler == CLEANUP:
+            self._mechanism.hint()  # partitions may have been excluded from the last claim
 
     def _renew(self) -> None:
         self._heartbeat.renew()
