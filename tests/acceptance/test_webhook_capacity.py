@@ -104,6 +104,7 @@ def blocking_jobs(app: Redrive) -> Iterator[list[int]]:
         release.set()
 
 
+@pytest.mark.promise("webhook-slots")
 def test_healthy_webhooks_and_jobs_run_while_many_requests_hang(url: str) -> None:
     async def main() -> None:
         async with customers_of(url) as customers:
@@ -126,6 +127,7 @@ def test_healthy_webhooks_and_jobs_run_while_many_requests_hang(url: str) -> Non
     asyncio.run(main())
 
 
+@pytest.mark.promise("webhook-slots")
 def test_a_backlogged_destination_gets_no_more_requests_than_the_worker_has_job_slots(url: str) -> None:
     async def main() -> None:
         async with customers_of(url) as customers:
@@ -153,6 +155,23 @@ def test_backlogged_destinations_leave_slots_for_one_that_has_no_requests(tmp_pa
                 await until(lambda: customers.held.total() * slots_each >= 64)
                 await customers.deliver_healthy(10)
                 assert customers.held.total() * slots_each < 128
+
+    asyncio.run(main())
+
+
+@pytest.mark.promise("webhook-slots")
+def test_one_tenant_with_many_hanging_destinations_leaves_slots_for_others(url: str) -> None:
+    async def main() -> None:
+        async with customers_of(url, webhook_slots=60) as customers:
+            for number in range(70):
+                customers.add(f"hang{number}", tenant="large")
+            customers.publish("large")
+            async with working(customers):
+                await until(lambda: customers.held.total() >= 40)
+                await customers.deliver_healthy()
+                assert customers.held.total() == 40
+                customers.release.set()
+                await until(lambda: customers.answered.total() == 70 + 3)
 
     asyncio.run(main())
 

@@ -31,6 +31,7 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "app": [(f"m{c}:app", f"m{c}:app") for c in "abcde"],
     "mechanism": [(f"redis://127.0.0.1/{n}",) * 2 for n in range(5)],
     "slots": [(str(n), n) for n in (1, 2, 3, 4, 5)],
+    "webhook_slots": [(str(n), n) for n in (1, 2, 3, 4, 5)],
     "lease": [(f"{n}s", float(n)) for n in (1, 2, 3, 4, 5)],
     "reap": [(f"{n}ms", n / 1000) for n in (100, 200, 300, 400, 500)],
     "poll": [(f"{n}s", float(n)) for n in (1, 2, 3, 4, 6)],

@@ -206,7 +206,8 @@ class WorkLedger(Protocol):
         """Lease due deliveries that match a (handler, payload version) in ``routes``, counting an attempt for each.
 
         Selection is fair across tenants and flows, and limits are applied in the same statement. ``solo`` selects only
-        deliveries that need an isolated process. ``without`` excludes (handler, destination) pairs.
+        deliveries that need an isolated process. ``without`` excludes (handler, destination) pairs. The pair
+        (``HANDLER/tenant``, tenant) excludes all of a tenant's deliveries for that handler.
 
         Raises:
             Unregistered: The worker must register again. Nothing was claimed.

@@ -30,6 +30,7 @@ _WORKER_SETTINGS: Final = (
     "app_version",
     "mechanism",
     "slots",
+    "webhook_slots",
     "lease",
     "reap",
     "poll",
@@ -282,6 +283,7 @@ def next_due(at: int | None, us: int | None, nothing: str = "no pending deliveri
 
 
 def _startup_summary(session: CliSession, app: Redrive) -> str:
+    from redrive.runtime.open_files import describe_slots
     from redrive.runtime.selection import select_handlers
     from redrive.webhooks.model import count_destinations
 
@@ -294,7 +296,8 @@ def _startup_summary(session: CliSession, app: Redrive) -> str:
     broker = "" if app.mechanism == DATABASE else f", mechanism {redacted(app.mechanism)}"
     return (
         f"{opening.where(app.url)} ({app.environment}), handlers {handlers}, {destinations_text}, "
-        f"{plural(settings.slots, 'slot')}, lease {settings.lease_s:g} s{broker}; Ctrl-C drains"
+        f"{plural(settings.slots, 'slot')}{describe_slots(settings)}, "
+        f"lease {settings.lease_s:g} s{broker}; Ctrl-C drains"
     )
 
 

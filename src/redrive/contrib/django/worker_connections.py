@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -19,7 +18,7 @@ def fit_to_pools(settings: WorkerSettings) -> WorkerSettings:
     """Lower the default number of slots to the smallest configured pool size, so that no job waits for a connection."""
     smallest = min(filter(None, map(pool_size, connections.settings.values())), default=settings.slots)
     is_default = settings.slots is SLOTS_OF_THREADS
-    return replace(settings, slots=smallest) if is_default and smallest < settings.slots else settings
+    return settings.with_default_slots(smallest) if is_default and smallest < settings.slots else settings
 
 
 def prepare_connections(job_threads: int) -> None:
