@@ -138,7 +138,9 @@ class Worker:
         self._stopping = asyncio.Event()
         self._lease_us = int(settings.lease_s * 1e6)
         self._registration = Registration(
-            lambda: ledger.register_worker(name, self._routes, grants, settings.slots, settings.app_version),
+            lambda: ledger.register_worker(
+                name, self._routes, grants, settings.slots, settings.app_version, webhook_slots
+            ),
             self._stopping,
             random,
             prepare,

@@ -383,11 +383,12 @@ def list_(session: CliSession) -> int | None:
             decoding(worker.routes),
             when(worker.started_at, now),
             when(worker.seen_at, now),
+            f"{worker.slots:,}" + (f" + {worker.webhook_slots:,} for webhooks" if worker.webhook_slots else ""),
             f"{worker.leases:,}",
         )
         for worker in workers
     ]
-    headers = ("WORKER", "STATE", "WHERE", "VERSION", "HANDLERS", "STARTED", "SEEN", "LEASES")
+    headers = ("WORKER", "STATE", "WHERE", "VERSION", "HANDLERS", "STARTED", "SEEN", "SLOTS", "LEASES")
     session.out.table(headers, rows, right=("LEASES",))
     return 0
 

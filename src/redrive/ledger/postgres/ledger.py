@@ -234,6 +234,7 @@ class PostgresLedger:
         grants: Sequence[HandlerDefaults] = (),
         slots: int = 0,
         app_version: str | None = None,
+        webhook_slots: int = 0,
     ) -> int:
         route_list = tuple(routes)  # the transaction may be retried
 
@@ -245,7 +246,7 @@ class PostgresLedger:
                     sql("handler_set"),
                     (grant.handler, grant.envelope_version, policy.version, policy.max_attempts, policy.max_age, now),
                 )
-            return workers.register(tx, now, name, route_list, grants, slots, app_version)
+            return workers.register(tx, now, name, route_list, grants, slots, app_version, webhook_slots)
 
         return await self.transact(operation, "worker")
 

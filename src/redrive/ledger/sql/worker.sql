@@ -7,6 +7,9 @@ VALUES ($1::text, $2::text, $3::integer, $4::text, $5::text, $6::bigint, $6::big
 ON CONFLICT (name) DO UPDATE SET seen_at = excluded.seen_at
 RETURNING worker
 
+-- name: worker_webhook_slots
+UPDATE {schema}.worker SET webhook_slots = $2::integer WHERE worker = $1::integer
+
 -- name: worker_name
 SELECT name FROM {schema}.worker WHERE worker = $1::integer
 
@@ -72,7 +75,8 @@ WITH held (worker, leases) AS MATERIALIZED (
   GROUP BY leased_by
 )
 SELECT w.name, w.host, w.pid, w.version, w.routes, w.started_at, w.seen_at,
-       coalesce((SELECT h.leases FROM held h WHERE h.worker = w.worker), 0), w.app_version
+       coalesce((SELECT h.leases FROM held h WHERE h.worker = w.worker), 0), w.app_version, w.slots,
+       w.webhook_slots
 FROM {schema}.worker w
 WHERE w.stopped_at IS NULL AND w.seen_at >= $1::bigint
 ORDER BY w.worker DESC LIMIT $2::bigint
@@ -84,7 +88,8 @@ WITH held (worker, leases) AS MATERIALIZED (
   WHERE disposition = 1 GROUP BY leased_by
 )
 SELECT w.name, w.host, w.pid, w.version, w.routes, w.started_at, w.seen_at,
-       coalesce((SELECT h.leases FROM held h WHERE h.worker = w.worker), 0), w.app_version
+       coalesce((SELECT h.leases FROM held h WHERE h.worker = w.worker), 0), w.app_version, w.slots,
+       w.webhook_slots
 FROM worker w
 WHERE w.stopped_at IS NULL AND w.seen_at >= ?1
 ORDER BY w.worker DESC LIMIT ?2

@@ -232,9 +232,10 @@ class SqliteLedger:
         grants: Sequence[HandlerDefaults] = (),
         slots: int = 0,
         app_version: str | None = None,
+        webhook_slots: int = 0,
     ) -> int:
         def operation(tx: RawTx, now: int) -> int:
-            return workers.register(tx, now, name, routes, grants, slots, app_version)
+            return workers.register(tx, now, name, routes, grants, slots, app_version, webhook_slots)
 
         return await self.writer.run(operation, "worker")
 

@@ -72,6 +72,10 @@ class ListedWorker(Record):
     """Whether the last heartbeat is over 90 seconds old, which is three times the longest heartbeat interval."""
     app_version: str | None = None
     """The application version that the worker reported, if any."""
+    slots: int = 0
+    """The number of regular slots, or 0 if the worker did not report it."""
+    webhook_slots: int = 0
+    """The number of additional slots for webhooks, or 0 if webhooks use the regular slots."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,9 +178,11 @@ def workers(tx: Tx, now: int) -> tuple[ListedWorker, ...]:
             stale=seen_at < now - LIVE_US,
             silent=seen_at < now - SILENT_US,
             app_version=app_version,
+            slots=slots,
+            webhook_slots=webhook_slots,
         )
-        for name, host, pid, version, routes_json, started_at, seen_at, leases, app_version in tx.rows(
-            sql("workers_list"), (now - LISTED_US, _MAX_WORKERS)
+        for name, host, pid, version, routes_json, started_at, seen_at, leases, app_version, slots, webhook_slots in (
+            tx.rows(sql("workers_list"), (now - LISTED_US, _MAX_WORKERS))
         )
     )
 

@@ -21,12 +21,15 @@ def register(
     grants: Iterable[HandlerDefaults],
     slots: int,
     app_version: str | None,
+    webhook_slots: int = 0,
 ) -> WorkerId:
     """Register a worker of this process. See :meth:`redrive.domain.ports.WorkLedger.register_worker`."""
     from redrive import __version__
 
     row = (name, socket.gethostname(), os.getpid(), __version__, json.dumps(sorted(routes)), now, slots, app_version)
     worker_number: int = tx.rows(sql("worker_insert"), row)[0][0]
+    if webhook_slots:
+        tx.run(sql("worker_webhook_slots"), (worker_number, webhook_slots))
     idempotent_handlers.declare(tx, worker_number, grants)
     return WorkerId.of(worker_number, name)
 

@@ -6,3 +6,6 @@
 -- Building the index blocks writes for one scan of the table. On a large ledger, create it CONCURRENTLY beforehand.
 CREATE INDEX IF NOT EXISTS delivery_state_due ON {schema}.delivery_state (available_at)
   WHERE disposition = 0 AND hold = 0 AND attempt < max_attempts;
+
+-- The slots that only webhooks use. Older releases leave it at 0.
+ALTER TABLE {schema}.worker ADD COLUMN webhook_slots integer NOT NULL DEFAULT 0;

@@ -14,3 +14,6 @@ DROP TRIGGER redrive_item_no_delete;
 CREATE TRIGGER redrive_item_no_delete BEFORE DELETE ON redrive_item
 WHEN OLD.state = 'under_way' OR NOT EXISTS (SELECT 1 FROM purging)
 BEGIN SELECT RAISE(ABORT, 'redrive: an item is kept'); END;
+
+-- The slots that only webhooks use. Older releases leave it at 0.
+ALTER TABLE worker ADD COLUMN webhook_slots INTEGER NOT NULL DEFAULT 0;
