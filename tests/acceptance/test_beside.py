@@ -123,11 +123,11 @@ def test_name_collision_is_reported_and_changes_nothing(shop: Path, statement: s
 @pytest.mark.promise("ledger-beside-tables")
 def test_later_migrations_are_checked_for_name_collisions(shop: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     migrations = migrate.migrations()
-    monkeypatch.setattr(migrate.rules, "load", lambda package: migrations[:2])
+    monkeypatch.setattr(migrate.migration_rules, "load", lambda package: migrations[:2])
     with Redrive(f"sqlite:///{shop}") as app:
         app.init()
         query(shop, "CREATE TABLE gate (id INTEGER)")
-        monkeypatch.setattr(migrate.rules, "load", lambda package: migrations)
+        monkeypatch.setattr(migrate.migration_rules, "load", lambda package: migrations)
         with pytest.raises(Conflict, match="table 'gate'"):
             app.init()
         query(shop, "DROP TABLE gate")

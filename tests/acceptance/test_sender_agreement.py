@@ -91,7 +91,7 @@ async def uvicorn_server(received: ReceivedRequests):  # type: ignore[no-untyped
     config = uvicorn.Config(app, host="127.0.0.1", port=0, lifespan="off", log_level="critical")
     server = uvicorn.Server(config)
     server.install_signal_handlers = lambda: None  # type: ignore[attr-defined]
-    task = asyncio.create_task(server._serve_tenant())
+    task = asyncio.create_task(server._serve())
     try:
         for _ in range(1000):
             if server.started:

@@ -80,7 +80,7 @@ def rig() -> Iterator[Rig]:
 
 @pytest.mark.promise("children-as-they-are-needed")
 def test_child_count_doubles_up_to_the_limit_while_work_remains(rig: Rig) -> None:
-    children = rig(most=5)
+    children = rig(max_children=5)
     counts = []
     for _ in range(5):
         assert children.wanted()
@@ -117,7 +117,7 @@ def test_no_child_is_started_while_another_has_found_no_work(rig: Rig) -> None:
 def test_children_that_exit_after_working_are_restarted(rig: Rig) -> None:
     """They end when they have nothing to do. That is no fault, years long."""
     rig.script = WORKS
-    children = rig(most=2)
+    children = rig(max_children=2)
     for _ in range(3 * USELESS):
         assert children.wanted()
         rig.ended(children)

@@ -9,7 +9,7 @@ from functools import cache
 from typing import Any, Final
 
 import sqlalchemy as sa
-from sqlalchemy import Connection, or_
+from sqlalchemy import Connection
 
 from redrive.cleanup.conditions import Test
 from redrive.cleanup.custom_partitions import CHUNK
@@ -17,7 +17,7 @@ from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.scope import Scope
 from redrive.cleanup.survey import HoldCount, scopes, survey
-from redrive.cleanup.tenant_counts import count_each, run_each
+from redrive.cleanup.tenant_counts import count_each, count_matching, run_each
 from redrive.domain.units import DAY
 from redrive.ledger.records import Record
 from redrive.ledger.times import span
@@ -145,7 +145,7 @@ def _with_coverage(db: Connection, rows: Rows, sources: list[HoldCount]) -> tupl
         tests: dict[tuple[str, str], list[Test]] = {source: [] for source in in_force}
         for node, protection, test in rows.conditions.by_source:
             tests.get((node.table, str(protection.holds)), []).append(test)
-        count_query = sa.select(*(sa.func.count().filter(or_(*source_tests)) for source_tests in tests.values()))
+        count_query = sa.select(*(count_matching(rows, source_tests) for source_tests in tests.values()))
         return count_query.select_from(rows.conditions.table).where(rows.conditions.owned_by(rows.conditions.tenant))
 
     covered, last_tenant = Counter[tuple[str, str]](), None

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import sqlalchemy as sa
-from sqlalchemy import Connection, and_, or_
+from sqlalchemy import Connection, and_
 
 from redrive.cleanup.columns import condition
 from redrive.cleanup.custom_partitions import CHUNK, partitions
@@ -17,7 +17,7 @@ from redrive.cleanup.joins import Test, among
 from redrive.cleanup.policy import Holds, RowHold
 from redrive.cleanup.rows import Rows, built_once
 from redrive.cleanup.scope import ExpiredRowCounts, Scope
-from redrive.cleanup.tenant_counts import count_each, run_each
+from redrive.cleanup.tenant_counts import count_each, count_matching, run_each
 from redrive.ledger.records import Record
 
 _Source = tuple[str, Holds | RowHold, str | None]
@@ -138,7 +138,7 @@ def _affected(rows: Rows, scope: Scope) -> Any:
 
 @built_once
 def _protected(rows: Rows, scope: Scope) -> Any:
-    counts = (sa.func.count().filter(or_(*tests)) for tests in _tests_by_source(rows).values())
+    counts = (count_matching(rows, tests) for tests in _tests_by_source(rows).values())
     return sa.select(*counts).select_from(rows.conditions.table).where(rows.due(scope))
 
 

@@ -15,6 +15,7 @@ from sqlalchemy import Connection
 from sqlalchemy.dialects.postgresql import array
 
 from redrive.cleanup.columns import TEXT, is_typed
+from redrive.cleanup.joins import Test
 from redrive.cleanup.rows import Asked, Rows
 from redrive.cleanup.scope import ExpiredRowCounts, Scope
 
@@ -42,6 +43,13 @@ def run_each(
         query = sa.select(result).select_from(tenants).order_by(tenants.c.redrive_position)
         results = db.scalars(query, {**parameters, "1tenants": [str(scope.tenant) for scope in group]})
         yield from zip(group, (result or [] for result in results.all()), strict=True)
+
+
+def count_matching(rows: Rows, tests: Iterable[Test]) -> sa.ColumnElement[int]:
+    """Count the rows of the swept table that satisfy any of the tests."""
+    # An aggregate that mentions only the tenant would belong to the enclosing query, so mention the row too.
+    never_null = rows.conditions.table.c[rows.graph.key[0]].is_(None)
+    return sa.func.count(never_null).filter(sa.or_(*tests))
 
 
 def count_each(db: Connection, rows: Rows, scopes: Iterable[Scope]) -> Iterator[tuple[Scope, ExpiredRowCounts]]:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import difflib
 from collections.abc import Iterable
+from difflib import get_close_matches
 from typing import Final
 
 SIMILARITY: Final = 0.6
@@ -12,7 +12,7 @@ SIMILARITY: Final = 0.6
 
 def closest_name(name: str, candidates: Iterable[str], similarity: float = SIMILARITY) -> str | None:
     """Return the candidate that is most similar to ``name``, or None if none is similar enough."""
-    return next(iter(difflib.get_close_matches(name, list(candidates), 1, similarity)), None)
+    return next(iter(get_close_matches(name, list(candidates), 1, similarity)), None)
 
 
 def did_you_mean(name: str, candidates: Iterable[str], otherwise: str, similarity: float = SIMILARITY) -> str:

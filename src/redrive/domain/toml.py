@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import tomllib
+from tomllib import loads
 from typing import Any
 
 from redrive.domain.text import as_utf8
@@ -21,7 +21,7 @@ def decode_toml(content: bytes, filename: str) -> str:
 def parse_toml(text: str, filename: str, example: str = 'lease = "30s"') -> dict[str, Any]:
     """Parse a document. Raises :class:`InvalidInput` with the line number, and ``example`` of a valid line."""
     try:
-        return tomllib.loads(text)
+        return loads(text)
     except (ValueError, RecursionError) as error:  # also a huge integer, or deep nesting
         hint = f"check that line for stray or invisible characters, and for missing quotes, as in {example}"
         raise InvalidInput(f"{filename} is not valid TOML: {error}", hint=hint) from None

@@ -36,8 +36,10 @@ ALLOWED_NAMES = {
     "bisect": {"bisect_right"},
     "datetime": {"UTC", "date", "datetime", "time", "timedelta", "timezone", "tzinfo"},
     "decimal": {"Decimal"},
+    "difflib": {"get_close_matches"},
     "functools": {"lru_cache"},
     "operator": {"attrgetter"},
+    "tomllib": {"loads"},
     "uuid": {"UUID"},
     "warnings": {"warn"},
 }
